@@ -179,11 +179,15 @@ func (o *object) finish(verb objectVerb) (ObjectInfo, error) {
 	return info, err
 }
 
-// An ObjectWriter is an [io.WriteCloser] whose data stays invisible until it is committed. If a
+// An ObjectWriter is an [io.WriteCloser] whose data stays invisible until it is committed. Prefer
+// [Client.WriteObject], which commits after your deferred calls have closed any wrappers. If a
 // writer with data is neither committed nor aborted, the standard logger gets a warning.
 type ObjectWriter struct {
 	object      *object
 	warnOfWrite atomic.Bool // from the commit until the first late write
+
+	mu        sync.Mutex
+	lastWrite writeOrigin
 }
 
 // CreateObject begins to write an object of up to 64 GiB. The context applies to the whole transfer,
@@ -199,7 +203,7 @@ func (c *Client) CreateObject(ctx context.Context, collection, name string, opti
 
 // WriteObject lends a writer to write, and commits the object if that returns nil. After an error or a
 // panic in write, nothing is stored. write must close any wrapper, such as a gzip.Writer, and flush a
-// bufio.Writer.
+// bufio.Writer. It can fail like [ObjectWriter.Commit].
 func (c *Client) WriteObject(ctx context.Context, collection, name string, options ObjectOptions, write func(io.Writer) error) (ObjectInfo, error) {
 	w, err := c.CreateObject(ctx, collection, name, options)
 	if err != nil {
@@ -222,12 +226,30 @@ func (w *ObjectWriter) Write(p []byte) (int, error) {
 	if _, _, err := w.object.run(objectStep{verb: objectWrite, bytes: p}); err != nil {
 		return 0, err
 	}
+
+	if len(p) > 0 {
+		w.mu.Lock()
+		w.lastWrite = originOfWrite()
+		w.mu.Unlock()
+	}
 	return len(p), nil
 }
 
 // Commit creates or replaces the object atomically, and closes the writer. After [ErrInDoubt], the
 // object may have been stored. There is no token, so examine the object or write it again.
+//
+// First close any wrapper. If the last write came from one of the standard library's compressors or
+// archives that is still open, nothing is stored, and the error matches [ErrCanceled]. Commit cannot
+// notice data that a buffer still holds.
 func (w *ObjectWriter) Commit() (ObjectInfo, error) {
+	w.mu.Lock()
+	wrapper := w.lastWrite.openWrapper()
+	w.mu.Unlock()
+	if wrapper != "" && w.object.close(true) {
+		return ObjectInfo{}, errorf(ErrCanceled, "a %s around the object is still open, so nothing was stored; "+
+			"close it before the commit", wrapper)
+	}
+
 	info, err := w.object.finish(objectCommit)
 	if err == nil {
 		w.warnOfWrite.Store(true)

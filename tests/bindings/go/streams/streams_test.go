@@ -5,8 +5,10 @@ package streams
 import (
 	"archive/tar"
 	"archive/zip"
+	"bufio"
 	"bytes"
 	"compress/gzip"
+	"compress/zlib"
 	"context"
 	"errors"
 	"fmt"
@@ -203,6 +205,66 @@ func TestAFunctionThatFailsStoresNothing(t *testing.T) {
 		must(w.Write(data))
 		panic("mistake")
 	}))
+}
+
+// A wrapper is a compressor or an archive, with the writer that takes its data.
+type wrapper struct {
+	io.Writer
+	io.Closer
+}
+
+func TestAnOpenWrapperStoresNothing(t *testing.T) {
+	for kind, wrap := range map[string]func(io.Writer) wrapper{
+		"compress/gzip": func(w io.Writer) wrapper { c := gzip.NewWriter(w); return wrapper{c, c} },
+		"compress/zlib": func(w io.Writer) wrapper { c := zlib.NewWriter(w); return wrapper{c, c} },
+		"archive/zip":   func(w io.Writer) wrapper { a := zip.NewWriter(w); return wrapper{must(a.Create("scan")), a} },
+		"archive/tar": func(w io.Writer) wrapper {
+			a := tar.NewWriter(w)
+			same(t, "a header", a.WriteHeader(&tar.Header{Name: "scan", Size: int64(len(data))}), nil)
+			return wrapper{a, a}
+		},
+	} {
+		old := store(func(w io.Writer) error {
+			closed := wrap(w)
+			defer closed.Close()
+			_, err := closed.Write(data)
+			return err
+		}).Info
+
+		_, err := client.WriteObject(ctx, "scans", name, plain, func(w io.Writer) error {
+			_, err := wrap(w).Write(data)
+			return err
+		})
+		same(t, kind, errors.Is(err, kho.ErrCanceled) && strings.Contains(err.Error(), "is still open"), true)
+		same(t, "the object after "+kind, must(client.StatObject(ctx, "scans", name)).ETag, old.ETag)
+	}
+
+	// A small object gets only the header before the deferred Close.
+	writer := must(client.CreateObject(ctx, "scans", name, plain))
+	compressor := gzip.NewWriter(writer)
+	defer compressor.Close()
+	must(compressor.Write(data[:5]))
+	_, err := writer.Commit()
+	same(t, "the error", strings.Contains(fmt.Sprint(err), "a compress/gzip.Writer around the object is still open"), true)
+
+	buffered := store(func(w io.Writer) error {
+		buffer := bufio.NewWriter(w)
+		compressor := gzip.NewWriter(buffer)
+		must(compressor.Write(data))
+		return errors.Join(compressor.Close(), buffer.Flush())
+	})
+	same(t, "gzip above a buffer", sum(must(gzip.NewReader(buffered))), crc32.ChecksumIEEE(data))
+}
+
+// A splitter stores each write as an object.
+type splitter struct{}
+
+func (splitter) Write(p []byte) (int, error) { return int(storeBytes(p).Info.Size), nil }
+
+func TestAProgramMaySplitACompressedStream(t *testing.T) {
+	compressor := gzip.NewWriter(splitter{})
+	must(compressor.Write(data[:5]))
+	same(t, "closing", compressor.Close(), nil)
 }
 
 type lines chan string

@@ -14,6 +14,7 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.Arrays;
+import java.util.Base64;
 import java.util.List;
 import java.util.Objects;
 import java.util.Random;
@@ -25,7 +26,11 @@ import java.util.zip.GZIPOutputStream;
 import java.util.zip.ZipEntry;
 import java.util.zip.ZipInputStream;
 import java.util.zip.ZipOutputStream;
+import javax.crypto.Cipher;
+import javax.crypto.CipherOutputStream;
+import javax.crypto.spec.SecretKeySpec;
 import kho.Client;
+import kho.KhoException;
 import kho.ObjectOptions;
 import kho.ObjectReader;
 import kho.ObjectWriter;
@@ -52,6 +57,7 @@ final class StreamsTest {
         archivesAreWrittenAndRead();
         httpServesAnObject();
         aFunctionThatFailsStoresNothing();
+        anOpenWrapperStoresNothing();
         aForgottenWriterIsReported();
         openAtExit = begin(1);
     }
@@ -207,6 +213,58 @@ final class StreamsTest {
             Thread.interrupted();
         })), kho.KhoException.class);
         same("the object", client.statObject("scans", NAME).get(), old);
+    }
+
+    private interface Wrapping {
+        OutputStream around(OutputStream stream) throws IOException;
+    }
+
+    private static void anOpenWrapperStoresNothing() throws Exception {
+        Cipher cipher = Cipher.getInstance("AES");
+        cipher.init(Cipher.ENCRYPT_MODE, new SecretKeySpec(DATA, 0, 16, "AES"));
+        Wrapping zip = out -> {
+            var archive = new ZipOutputStream(out);
+            archive.putNextEntry(new ZipEntry("scan"));
+            return archive;
+        };
+        for (Wrapping wrapping : List.of(GZIPOutputStream::new, zip, Base64.getEncoder()::wrap,
+                out -> new CipherOutputStream(out, cipher))) {
+            var old = client.writeObject("scans", NAME, ObjectOptions.DEFAULT, out -> {
+                try (var closed = wrapping.around(out)) {
+                    closed.write(DATA, 0, 100);
+                }
+            });
+            same("an open " + wrapping.around(OutputStream.nullOutputStream()).getClass(), outcome(() -> store(out -> {
+                var open = wrapping.around(out);
+                open.write(DATA, 0, 100);
+                open.flush();
+            })), KhoException.class);
+            same("the object", client.statObject("scans", NAME).get(), old);
+        }
+
+        String refusal = "";
+        try (var writer = begin(0); var gzip = new GZIPOutputStream(writer.stream())) {
+            gzip.write(DATA);
+            writer.commit();
+        } catch (KhoException e) {
+            refusal = e.name() + ": " + e.getMessage();
+        }
+        same(refusal, refusal.matches("ECANCELED: a java.util.zip.* around the object is still open.*"), true);
+
+        // finish() writes the end too, and a program may split a compressed stream into objects.
+        try (var finished = new GZIPInputStream(store(out -> {
+            var gzip = new GZIPOutputStream(out);
+            gzip.write(DATA);
+            gzip.finish();
+        }))) {
+            same("gzip", finished.readAllBytes(), DATA);
+        }
+        new GZIPOutputStream(new OutputStream() {
+            @Override
+            public void write(int value) throws IOException {
+                store(out -> out.write(value)).close();
+            }
+        }).close();
     }
 
     private static void aForgottenWriterIsReported() throws Exception {

@@ -21,6 +21,7 @@ public final class ObjectWriter extends OutputStream {
 
     private final NativeObject object;
     private final String collection;
+    private final OpenWrapper wrapper = new OpenWrapper();
     private DiscardWarning warning; // null until there is data
     private boolean ended;
     private boolean warnOfWrite; // from the commit until the first late write
@@ -48,6 +49,10 @@ public final class ObjectWriter extends OutputStream {
             warnOfWrite = false; // A PrintWriter would hide the exception.
             System.getLogger("kho").log(System.Logger.Level.WARNING, "object_discarded: an object for collection '"
                     + collection + "' was written after its commit, and lacks that data; close any wrapper first");
+        }
+
+        if (length > 0) {
+            wrapper.noteWrite();
         }
 
         try {
@@ -78,11 +83,18 @@ public final class ObjectWriter extends OutputStream {
      * around {@link #stream}. Flushing is not enough, because many write their last bytes on closing.
      *
      * @throws KhoException after {@code EINDOUBT}, the object may have been stored. There is no
-     *     token, so examine the object or write it again.
+     *     token, so examine the object or write it again. After {@code ECANCELED}, nothing was
+     *     stored. That is the result if a compressor or a cipher of the JDK has written to the
+     *     stream and is still open. The commit cannot notice data that a buffer still holds.
      */
     public synchronized ObjectInfo commit() {
+        boolean lacksEnd = !ended && wrapper.type() != null;
         end(true);
         try (object) {
+            if (lacksEnd) {
+                throw new KhoException(Libkho.ECANCELED, "a " + wrapper.type().getName()
+                        + " around the object is still open, so nothing was stored; close it before the commit");
+            }
             ObjectInfo info = object.describe(Libkho::kho_object_commit);
             warnOfWrite = true;
             return info;
@@ -132,6 +144,9 @@ public final class ObjectWriter extends OutputStream {
         @Override
         public void close() {
             closed = true;
+            synchronized (ObjectWriter.this) {
+                wrapper.noteClose();
+            }
         }
     }
 }
