@@ -126,15 +126,20 @@ int track_check_replaced(struct mirror *mirror, uint64_t dataset,
                     shell_dashes(replaced->name), replaced->name);
 }
 
-/* Returns a restored copy of the data set that the target may have in service, or NULL. */
-static const struct kho_collection_info *find_restored_copy(const struct track *track)
+/* Returns a restored copy of the data set that the target may have in service, or NULL. The copies
+ * of a `namesake` that a take-over replaces count too, because they join the data set's family. */
+static const struct kho_collection_info *
+find_restored_copy(const struct track *track, const struct kho_collection_info *namesake)
 {
     const struct kho_policy *target = &track->mirror->target.policy;
     const struct kho_collection_info *found = NULL;
     for (size_t i = 0; i < target->collection_count; i++) {
         const struct kho_collection_info *one = &target->collections[i];
+        const bool is_reached =
+            protection_reaches(track, one->dataset) ||
+            (namesake != NULL && family_is_copy(one->dataset, namesake->dataset));
         if (one->kind == KHO_COLLECTION_ORDINARY && one->state == KHO_COLLECTION_LIVE &&
-            !one->fenced && protection_reaches(track, one->dataset) &&
+            !one->fenced && one != namesake && is_reached &&
             (found == NULL || family_is_copy(track->claim.dataset, one->dataset)))
             found = one;
     }
@@ -143,16 +148,12 @@ static const struct kho_collection_info *find_restored_copy(const struct track *
 
 /* Fails if the first erasures from this source would reach a restored copy that may be in service.
  * That copy can have replaced its original, in which case no other check sees swapped clusters. */
-static int check_restored_copies(const struct track *track, const struct view *view)
+static int check_restored_copies(const struct track *track, const struct view *view,
+                                 const struct kho_collection_info *namesake)
 {
     const bool has_followed = follows_source(track) && track->claim.state.copy_id == 0;
-    const struct kho_collection_info *copy = find_restored_copy(track);
+    const struct kho_collection_info *copy = find_restored_copy(track, namesake);
     if (track->holding || has_followed || copy == NULL)
-        return 0;
-
-    /* Trial copies are usual in a target, so they count only once the source has a ledger. */
-    if (!family_is_copy(track->claim.dataset, copy->dataset) &&
-        ledger_find(track->mirror->source.remote.connection, track->claim.dataset, 0) == NULL)
         return 0;
 
     /* If two clusters mirror to each other, a dropped collection's entries may all be the target's
@@ -165,6 +166,15 @@ static int check_restored_copies(const struct track *track, const struct view *v
                     "in service; check --cluster and --to, and if they are right, first drop or "
                     "fence it",
                     family_is_root(copy->dataset) ? "collection" : "restored copy", copy->name);
+}
+
+/* An empty namesake needs no fence, so it does not show that the target is out of service. */
+static int check_take_over(const struct track *track, const struct view *view,
+                           const struct kho_collection_info *replaced)
+{
+    int rc = track_check_replaced(track->mirror, track->claim.dataset, replaced);
+    const bool is_unfenced = replaced->state == KHO_COLLECTION_LIVE && !replaced->fenced;
+    return rc == 0 && is_unfenced ? check_restored_copies(track, view, replaced) : rc;
 }
 
 /* Fails because `found` is in the way. A collection of the track's data set is so under any name,
@@ -227,7 +237,7 @@ static int check_rights(struct track *track, const struct view *view)
     if (view->owned)
         return 0;
     if ((view->current == NULL && view->named == NULL) || is_left_fenced(view))
-        return check_restored_copies(track, view);
+        return check_restored_copies(track, view, NULL);
 
     /* Not even a take-over may merge two data sets that the source keeps apart. */
     const struct kho_collection_info *renamed =
@@ -259,7 +269,7 @@ static int check_rights(struct track *track, const struct view *view)
         cause = "the source is fenced, so it may be outdated; check --cluster and --to, and if it "
                 "does have the latest writes, run 'kho cluster unfence' on it";
     else
-        return track_check_replaced(track->mirror, track->claim.dataset, replaced);
+        return check_take_over(track, view, replaced);
     return ops_fail(track->mirror->error, KHO_ECOLLECTIONEXISTS, "%s", cause);
 }
 

@@ -109,6 +109,23 @@ def test_the_erasures_of_another_site_do_not_reach_a_restored_copy_that_is_in_se
     assert values(main, "cases-2") == ["real", "real"]
 
 
+@pytest.mark.parametrize("namesake", (False, True))
+def test_a_swapped_mirror_does_not_begin_beside_a_restored_copy_before_the_first_erasure(new, namesake):
+    old, main = new(), new()
+    fill(old, "cases", "real")
+    back_up(old)
+    if namesake:
+        main.kho("collection", "create", "cases")
+    main.restore("cases", "--as", "cases-2")
+
+    refused = mirror(old, main, *["--take-over"] * namesake, expect=6)
+    assert "would reach the target's restored copy cases-2" in " ".join(refused.text.split())
+
+    main.kho("cluster", "fence", "cases-2", "--yes")
+    mirror(old, main, *["--take-over"] * namesake)
+    assert values(main, "cases") == ["real", "real"]
+
+
 def test_a_mirror_in_both_directions_does_not_refuse_the_targets_own_erasures(new):
     east, west = new(), new()
     fill(east, "cases", "good")
