@@ -317,9 +317,7 @@ static int target_add(struct search *search, const struct args *args, const char
     if (is_uuid && key_binary_form(key->key, key->key_len, separator, uuid))
         status = search_add(search, collection, (struct crypto_bytes){uuid, sizeof uuid}, group);
     else if (is_uuid)
-        report_message("the group is searched only as text in %s, because the UUID's 16 bytes "
-                       "contain the separator; if the keys have those bytes, search for each key",
-                       collection);
+        status = search_add_stray(search, collection, (struct crypto_bytes){uuid, sizeof uuid});
 
     if (status == -EINVAL)
         return report_error(status,

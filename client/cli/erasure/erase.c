@@ -129,8 +129,10 @@ const struct command command_erase = {
         "has dropped its leading zeros.\n\n"
         "The name of an object also erases its replaced and unfinished uploads. "
         "A receipt holds up to 4,096 keys in clear, and more keys get several receipts. A key in "
-        "the form of a UUID erases both that text and its 16 bytes. The command is safe to repeat, "
-        "but it then also erases what has been written to the keys since.",
+        "the form of a UUID erases both that text and its 16 bytes. With --group, bytes that "
+        "contain the separator are no group, so they are erased as a key, with a further receipt. "
+        "The command is safe to repeat, but it then also erases what has been written to the keys "
+        "since.",
     .examples = "kho erase citizens 001099012345 --group --receipt receipts\n"
                 "kho erase citizens --keys-from keys.txt --receipt receipts --now",
     .options = erase_options,

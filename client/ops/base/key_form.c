@@ -18,3 +18,10 @@ bool key_binary_form(const void *key, size_t key_len, int separator, uint8_t ret
     memcpy(ret_bytes, bytes, sizeof bytes);
     return true;
 }
+
+bool key_stray_form(const void *key, size_t key_len, int separator, uint8_t ret_bytes[UUID_SIZE])
+{
+    uint8_t group[UUID_SIZE];
+    return !key_binary_form(key, key_len, separator, group) &&
+           key_binary_form(key, key_len, -1, ret_bytes);
+}

@@ -36,19 +36,16 @@ void erase_fini(struct erase *erase)
 }
 
 /* For each key that is a UUID text, adds its 16 bytes as another key. If groups are erased
- * (`separator` >= 0), it skips bytes with the separator, which would select another group. */
-static void add_binary_uuids(struct erase *erase, int separator)
+ * (`separator` >= 0), bytes with the separator would select another group, and go to `strays`. */
+static void add_binary_uuids(struct erase *erase, int separator, struct erase *strays)
 {
     for (size_t i = 0, count = erase->count; i < count; i++) {
         const struct kho_item item = erase->items[i];
         uint8_t uuid[UUID_SIZE];
         if (key_binary_form(item.key, item.key_len, separator, uuid))
             erase_add_key(erase, uuid, sizeof uuid);
-        else if (key_binary_form(item.key, item.key_len, -1, uuid))
-            ops_warn(erase->observer,
-                     "%.*s is erased only as text, because its 16 bytes contain the separator "
-                     "and so are not a group",
-                     (int)item.key_len, (const char *)item.key);
+        else if (key_stray_form(item.key, item.key_len, separator, uuid))
+            erase_add_key(strays, uuid, sizeof uuid);
     }
 }
 
@@ -287,9 +284,19 @@ int erase_keys(struct erase *erase, bool groups, bool uuids, struct ops_error *e
     if (may_mean_groups)
         ops_warn(erase->observer,
                  "only the given keys are erased; add --group to erase their groups too");
+
+    struct erase strays = *erase;
+    strays.items = NULL;
+    strays.count = 0;
     if (uuids)
-        add_binary_uuids(erase, separator);
-    return erase_items(erase, groups, true);
+        add_binary_uuids(erase, separator, &strays);
+
+    status = erase_items(erase, groups, true);
+    if (status == 0 && (status = erase_items(&strays, false, true)) != 0)
+        ops_detail(error, "this concerns only the keys that are the 16 bytes of a UUID; the groups "
+                          "are already erased, and have their receipts");
+    erase_fini(&strays);
+    return status;
 }
 
 /* --- Advancing a receipt ---------------------------------------------------------------------- */

@@ -32,6 +32,7 @@ int erase_look_up(const struct erase *erase, bool groups, const struct kho_item 
                   bool *ret_found);
 /* Erases the keys from erase_add_key(), or their groups if `groups` is set. At least one key is
  * required. With `uuids`, a key that is a UUID in text form is also erased in its 16-byte form.
+ * Stray keys (key_form.h) are erased after the groups, and get receipts of their own.
  * Unless `accept_absent` is set, it erases nothing if absence_check() fails. */
 int erase_keys(struct erase *erase, bool groups, bool uuids, struct ops_error *error);
 /* Frees the added keys. */

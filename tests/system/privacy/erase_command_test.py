@@ -262,6 +262,44 @@ def test_an_erasure_of_nothing_gets_a_receipt_only_on_request(main):
 def test_uuid_that_contains_the_separator_does_not_select_the_group_before_it(main):
     main.kho("put", "citizens", "A/name", "unrelated")
     for uuid, groups in ("412f0000-0000-4000-8000-000000000000", 1), ("41300000-0000-4000-8000-000000000000", 2):
-        receipt, = main.kho("erase", "citizens", uuid, "--group", "--accept-absent", "--receipt", "x",
-                            "--json").json()["receipts"]
+        receipt, *strays = main.kho("erase", "citizens", uuid, "--group", "--accept-absent", "--receipt", "x",
+                                    "--json").json()["receipts"]
         assert (receipt["group_count"], receipt["key_count"]) == (groups, 0), "no other group: %s" % receipt
+        assert [(one["group_count"], one["key_count"]) for one in strays] == [(0, 1)] * (2 - groups)
+    assert main.kho("get", "citizens", "A/name").out == b"unrelated"
+
+
+def test_the_group_of_a_uuid_has_the_record_whose_bytes_contain_the_separator(main):
+    uuid = "412f0000-0000-4000-8000-000000000000"  # Its bytes begin with "A/".
+    for key in uuid, uuid + "/tax", "A/name":
+        main.kho("put", "citizens", key, "good")
+
+    say("a search of the audit archive")
+    main.kho("cert", "issue", "auditor", "inspector", "--ca", "pki")
+    auditor = "--certs", "pki/auditor/inspector"
+    main.kho("get", "citizens", uuid, *service(main, "tax", "read"))
+    main.kho("get", "citizens", "A/name", *service(main, "police", "read"))
+
+    def readers():
+        main.kho("audit", "collect", "archive", *auditor)
+        found = main.kho("audit", "who", "archive", "citizens", uuid, "--group", "--json", *auditor).json()
+        return {one["service"] for one in found["accesses"]} & {"tax", "police"}
+
+    assert readers() == {"tax"}
+
+    say("a hold")
+    assert main.kho("hold", "add", "appeal", "citizens", uuid, "--group", "--json").json()["records"] == 2
+    main.kho("hold", "release", "appeal", "--yes")
+
+    say("a restore")
+    main.kho("backup", "create", "backup", "citizens", "--unencrypted")
+    main.kho("put", "citizens", uuid, "bad")
+    restore = "restore", "backup", "citizens", uuid, "--yes"
+    assert "names a group and a record" in main.kho(*restore, "--group", expect=2).text
+    main.kho(*restore, "--group", "--literal")
+    main.kho(*restore, "--escaped")
+    assert main.kho("get", "citizens", uuid).out == b"good"
+
+    say("an erasure")
+    main.kho("erase", "citizens", uuid, "--group", "--receipt", "receipts", *OFFICER)
+    assert [main.kho("get", "citizens", key, expect=None).out for key in (uuid, uuid + "/tax", "A/name")] == [b"", b"", b"good"]

@@ -142,8 +142,8 @@ def test_a_node_that_misses_a_take_over_erases_its_values_later(clusters):
 def test_a_dropped_collection_has_the_same_checks_of_groups(cluster):
     cluster.kho("put", "people", "A/name", "unrelated")
     drop(cluster)
-    receipt, = erase(cluster, "412f0000-0000-4000-8000-000000000000", "--group", "--accept-absent", "--json").json()["receipts"]
-    assert (receipt["group_count"], receipt["key_count"]) == (1, 0), "the UUID's bytes begin with 'A/'"
+    receipts = erase(cluster, "412f0000-0000-4000-8000-000000000000", "--group", "--accept-absent", "--json").json()["receipts"]
+    assert [(one["group_count"], one["key_count"]) for one in receipts] == [(1, 0), (0, 1)], "the UUID's bytes begin with 'A/'"
     assert "add --group" in erase(cluster, "1", expect=1).text
     assert "add --group" in erase(cluster, "0/absent", "1/", "--accept-absent").text, "each key is checked"
 

@@ -148,6 +148,15 @@ static uint16_t separator_of(const struct maps *maps, const char *name)
     return KHO_NO_SEPARATOR;
 }
 
+int search_add_stray(struct search *search, const char *collection, struct crypto_bytes key)
+{
+    const size_t first = search->target_count;
+    int status = search_add(search, collection, key, false);
+    for (size_t i = first; i < search->target_count; i++)
+        search->targets[i].tag = 0; /* no listing of a group has this tag */
+    return status;
+}
+
 int search_separator(const struct search *search, const char *collection)
 {
     uint16_t separator = separator_of(&search->maps, collection);

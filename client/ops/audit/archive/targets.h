@@ -20,6 +20,9 @@ struct search_target {
  * predecessors, successors, copies and holds. Returns 0, KHO_ENOCOLLECTION, or -EINVAL for a group
  * if none of those collections has groups. */
 int search_add(struct search *search, const char *collection, struct crypto_bytes key, bool group);
+/* Works like search_add() for a stray key (key_form.h), without the listings of the group in which
+ * it lies, which is somebody else's. */
+int search_add_stray(struct search *search, const char *collection, struct crypto_bytes key);
 /* Returns the separator that defines the groups of the collection with this name, or -1. */
 int search_separator(const struct search *search, const char *collection);
 /* Returns what the archive knows of a searched collection, under its search_given_name()

@@ -38,7 +38,7 @@ struct selector {
 /* The keys that one wanted key can name (key_form.h). */
 struct key_forms {
     struct kho_item chosen; /* the key as it is written, unless the backup has only its `uuid` */
-    bool has_uuid;
+    bool has_uuid, is_stray;
     uint8_t uuid[UUID_SIZE];
 };
 
@@ -70,14 +70,16 @@ static void selectors_init(struct restore_keys *keys)
         const struct kho_item *wanted = &keys->wanted[i];
         struct key_forms *forms = &keys->forms[i];
         forms->chosen = *wanted;
-        forms->has_uuid = keys->uuids && key_binary_form(wanted->key, wanted->key_len,
-                                                         group_separator(keys), forms->uuid);
+        forms->has_uuid =
+            keys->uuids && key_binary_form(wanted->key, wanted->key_len, -1, forms->uuid);
+        forms->is_stray = forms->has_uuid && key_stray_form(wanted->key, wanted->key_len,
+                                                            group_separator(keys), forms->uuid);
 
         *ARRAY_PUSH(keys->selectors, keys->selector_count) =
             selector_of(keys, wanted->key, wanted->key_len);
         if (forms->has_uuid)
             *ARRAY_PUSH(keys->selectors, keys->selector_count) =
-                selector_of(keys, forms->uuid, UUID_SIZE);
+                (struct selector){.bytes = forms->uuid, .len = UUID_SIZE};
     }
     qsort(keys->selectors, keys->selector_count, sizeof *keys->selectors, selector_compare);
 }
@@ -86,7 +88,14 @@ static void selectors_init(struct restore_keys *keys)
 static struct selector *selector_find(const struct restore_keys *keys, const void *key,
                                       size_t key_len)
 {
-    const struct selector own = selector_of(keys, key, key_len);
+    /* The selector of a stray key is all of it. */
+    struct selector own = {.bytes = key, .len = key_len}, *found = NULL;
+    if (key_len == UUID_SIZE)
+        found = bsearch(&own, keys->selectors, keys->selector_count, sizeof own, selector_compare);
+    if (found != NULL)
+        return found;
+
+    own = selector_of(keys, key, key_len);
     return bsearch(&own, keys->selectors, keys->selector_count, sizeof own, selector_compare);
 }
 
@@ -213,7 +222,14 @@ static int choose_forms(struct restore_keys *keys, struct ops_error *error)
         const struct kho_item text = forms->chosen;
         if (!forms->has_uuid || !selector_find(keys, forms->uuid, UUID_SIZE)->listed)
             continue;
-        if (selector_find(keys, text.key, text.key_len)->listed)
+        const bool has_both = selector_find(keys, text.key, text.key_len)->listed;
+        if (has_both && forms->is_stray)
+            return ops_fail(error, OPS_EUSAGE,
+                            "%.*s names a group and a record in the backup; add --literal for the "
+                            "group with this text, and then restore the record with the 16 bytes "
+                            "with --escaped instead of --group",
+                            (int)text.key_len, (const char *)text.key);
+        if (has_both)
             return ops_fail(error, OPS_EUSAGE,
                             "%.*s names two %s in the backup; add --literal for the one with this "
                             "text, or --escaped for the one with the 16 bytes",
@@ -482,8 +498,11 @@ int restore_keys_plan(struct restore_keys *keys, struct ops_error *error)
             rc = compare(keys, key, error);
     }
 
-    for (size_t i = 0; rc == 0 && keys->groups && i < keys->wanted_count; i++)
-        rc = list_kept(keys, &keys->forms[i].chosen, error);
+    /* The group of a stray key is somebody else's. */
+    for (size_t i = 0; rc == 0 && keys->groups && i < keys->wanted_count; i++) {
+        const struct key_forms *forms = &keys->forms[i];
+        rc = list_kept(keys, forms->is_stray ? &keys->wanted[i] : &forms->chosen, error);
+    }
     return rc;
 }
 
