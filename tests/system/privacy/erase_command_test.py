@@ -277,7 +277,7 @@ def test_the_group_of_a_uuid_has_the_record_whose_bytes_contain_the_separator(ma
     say("a search of the audit archive")
     main.kho("cert", "issue", "auditor", "inspector", "--ca", "pki")
     auditor = "--certs", "pki/auditor/inspector"
-    main.kho("get", "citizens", uuid, *service(main, "tax", "read"))
+    main.kho("get", "citizens", uuid, "--escaped", *service(main, "tax", "read"))
     main.kho("get", "citizens", "A/name", *service(main, "police", "read"))
 
     def readers():
