@@ -261,10 +261,12 @@ def test_an_erasure_among_copies_applies_once_their_original_has_arrived(stored,
     other.erase("people", "p2")
     if way == "mirror":
         site.kho("del", "cases", "p2")
+        other.kho("cluster", "fence", "people", "--yes")
         assert "erased this key of trial: p2" in site.mirror_to(other, "cases", expect=6).text
         site.kho("del", "trial", "p2")
         site.mirror_to(other, "cases")
         promote(other, site, "cases", "--accept-grants", "--yes")
+        other.kho("cluster", "unfence", "people", "--yes")
     else:
         other.restore("cases")
 
