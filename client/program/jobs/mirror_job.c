@@ -88,9 +88,16 @@ static int derive_target(const struct args *args, const struct target *source,
         rc = ops_fail(error, rc == 0 || rc == KHO_ECERTFILES ? OPS_EUSAGE : rc,
                       "the target cluster: %s", problem);
     kho_options_destroy(checked);
+    if (rc != 0)
+        return rc;
 
     /* The mirror must be an admin of the target, where it creates and renames collections. */
-    return rc == 0 ? role_check(args, certs_option, ROLES_ADMIN, error) : rc;
+    rc = role_check(args, certs_option, ROLES_ADMIN, error);
+    if (rc != 0 && !args_flag(args, "to-certs"))
+        return ops_fail(error, rc,
+                        "the mirror needs an admin's certificate for the target, and --certs is "
+                        "not one; name it with --to-certs");
+    return rc;
 }
 
 static int run_and_log(struct job *job, const struct mirror_options *options,

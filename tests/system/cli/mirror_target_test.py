@@ -237,6 +237,26 @@ def is_revoked(cluster, who):
     return "ECERTREVOKED" in cluster.kho("collection", "ls", "--json", who=who, expect=None).text
 
 
+def test_the_status_says_that_a_mirror_lacks_a_grant(new, ca):
+    main, spare = new(), new()
+    fill(main, "cases", "real")
+    main.kho("status")  # This creates kho.health.
+    main.grant("backup", "kho.health", "write", "mirror")
+    own = ca.issue("admin", "mirror-link")
+    main.kho("cert", "revoke", own)
+    job = Program(AGENT, "mirror", "cases", "--cluster", main.node.address, *main.certs("service/backup"),
+                  "--to", spare.node.address, "--to-certs", own)
+
+    def status():
+        return " ".join(main.kho("status", expect=None).text.split())
+    wait_for("the status to name the cause", lambda: "lacks a grant" in status())
+    assert "being copied" not in status()
+
+    main.grant("backup", "cases", "list", "mirror")
+    wait_for("the copy", lambda: "lacks a grant" not in status() and "cases" in collections(spare))
+    job.stop()
+
+
 def test_the_target_gets_all_revocations_but_those_of_the_keys_of_mirrors(new, ca):
     main, spare = new(), new()
     fill(main, "cases", "real")
@@ -254,6 +274,14 @@ def test_the_target_gets_all_revocations_but_those_of_the_keys_of_mirrors(new, c
     main.kho("cert", "revoke", path("pki/service/tax"))
     wait_for("the new revocation", lambda: is_revoked(spare, "service/tax"))
     job.stop()
+
+    say("the job explains a missing option, and does not advise to renew its key for swapped clusters")
+    assert "name it with --to-certs" in Program(AGENT, *words[:-2]).wait(expect=10).text
+    swapped = Program(AGENT, "mirror", "--cluster", spare.node.address, "--to", main.node.address, "--to-certs", own,
+                      *main.certs("service/backup"))
+    os.set_blocking(swapped.process.stderr.fileno(), False)
+    wait_for("the advice", lambda: b"are not swapped" in (swapped.process.stderr.read() or b""))
+    swapped.stop()
 
     say("an admin's own run spares those keys too")
     main.kho("cert", "revoke", ca.issue("service", "police"))
