@@ -53,16 +53,20 @@ void node_condition_text(const struct kho_node_status *node, const struct node_c
                          char *ret_text)
 {
     const struct finding_kind *kind = &finding_kinds[condition->finding];
-    struct small_text time;
+    struct small_text amount;
     enum wire_stat stat = condition->stat;
     unsigned long long value = stat != STAT_COUNT ? node_stat(node, stat) : 0;
     if (stat != STAT_COUNT && strstr(node_stat_names[stat], "_ms") != NULL)
         snprintf(ret_text, NODE_CONDITION_TEXT_MAX, "%s: %s (%s)", kind->label.en,
-                 kind->messages[0], human_seconds((double)value / 1000, &time));
+                 kind->messages[0], human_seconds((double)value / 1000, &amount));
     else if (stat == STAT_epochs_behind)
         snprintf(ret_text, NODE_CONDITION_TEXT_MAX, "%s: %s (epoch %llu, the cluster is at %llu)",
                  kind->label.en, kind->messages[0], (unsigned long long)node->epoch,
                  node->epoch + value);
+    else if (stat == STAT_disk_low) /* a node whose disk is full no longer stops the others (R4) */
+        snprintf(ret_text, NODE_CONDITION_TEXT_MAX, "%s: %s (the option reserve is %s)",
+                 kind->label.en, kind->messages[node_stat(node, STAT_disk_full) != 0],
+                 human_bytes(node_stat(node, STAT_disk_reserve), &amount));
     else
         snprintf(ret_text, NODE_CONDITION_TEXT_MAX, "%s: %s", kind->label.en, kind->messages[0]);
 }

@@ -38,7 +38,7 @@ def test_full_disks_are_backed_up_and_repaired_and_get_room_from_a_new_node(clus
         count += 1
     assert count < 80, "the smallest disk stops the puts"
     status = " ".join(cluster.kho(*STATUS, expect=3).text.split())
-    assert "Node a: disk low: only the reserved space is left, so no node accepts puts of its records" in status
+    assert "Node a: disk low: only the reserved space is left, so no node accepts puts of its records (the option" in status
     assert "working copies" not in status, "a full node has missed nothing"
 
     say("the jobs finish")
