@@ -54,8 +54,8 @@ static bool keys_suffice(const struct options *options, uint64_t memory_bytes,
     }
 
     snprintf(ret_text, CAPACITY_TEXT_MAX,
-             "--memory of %llu MiB holds about %.1f million keys per shard%s",
-             (unsigned long long)(memory_bytes / MIB), (double)keys / 1e6,
+             "--memory of %llu MiB holds about %.*f million keys per shard%s",
+             (unsigned long long)(memory_bytes / MIB), keys < 1000000 ? 2 : 1, (double)keys / 1e6,
              keys < KEYS_PER_SHARD_ADVISED
                  ? ", which suits only a trial; give each shard at least 256 MiB"
                  : "");

@@ -388,9 +388,15 @@ int restore_report_gaps(const struct restore_plan *plan, const struct restore_ke
         code = report_undated(item, code);
     }
 
-    for (const struct restored_key *key = keys->keys; key != NULL && key < keys->keys + keys->count;
-         key++)
+    bool has_absent = false;
+    for (size_t i = 0; i < keys->count; i++) {
+        const struct restored_key *key = &keys->keys[i];
+        has_absent |= key->action == KEY_ABSENT;
         code = report_gap(plan, &key_wordings[key->action],
                           key_escape(key->saved.key, key->saved.key_len, &text), code);
+    }
+
+    if (has_absent && !keys->groups && plan->items[0].settings.separator >= 0)
+        report_message("to restore all records of a group, add --group");
     return code;
 }

@@ -318,10 +318,10 @@ static int init_identify(const struct client *client, struct cluster_init *init,
     address_format(n->address, n->port, &address);
     if (hello->epoch != 0 || !kho_id_is_zero(&hello->cluster)) {
         snprintf(init->message, sizeof init->message,
-                 "node %s (%s) already belongs to a cluster (map epoch %llu); if the creation of "
+                 "the node at %s already belongs to a cluster (map epoch %llu); if the creation of "
                  "that cluster was interrupted, 'kho repair' completes it; to reuse the node, "
                  "create a new data directory with 'kho-node init'",
-                 n->name, address.text, (unsigned long long)hello->epoch);
+                 address.text, (unsigned long long)hello->epoch);
         return -EEXIST;
     }
 

@@ -163,12 +163,17 @@ static const char *parse_value_size_or_off(struct setting *s)
             sizeof(__typeof__((struct client_options){0}.name))                                    \
     }
 
+/* The first options are only for kho's own programs, so no message offers them. */
+enum { PRIVATE_OPTIONS = 2 };
+
 static const struct option {
     const char *name;
     const char *(*parse)(struct setting *s); /* NULL for `certs`, which names files to load */
     size_t offset, size;
 } OPTIONS[] = {
-    OPTION(cluster, parse_cluster),
+    OPTION(scan_bytes_max, parse_size),
+    OPTION(refuse_objects, parse_on_or_off),
+    [PRIVATE_OPTIONS] = OPTION(cluster, parse_cluster),
     OPTION(cluster_id, parse_id),
     {"certs", NULL, 0, 0},
     OPTION(purpose, parse_purpose),
@@ -178,11 +183,9 @@ static const struct option {
     OPTION(hedge_ms, parse_ms_or_off),
     OPTION(inflight_bytes_max, parse_size),
     OPTION(retained_bytes_max, parse_size),
-    OPTION(scan_bytes_max, parse_size),
     OPTION(linger_ms, parse_ms),
     OPTION(bulk_rate, parse_rate),
     OPTION(copy_into_live, parse_on_or_off),
-    OPTION(refuse_objects, parse_on_or_off),
     OPTION(compress_min, parse_value_size_or_off),
     OPTION(zone, parse_zone),
     OPTION(relay, parse_relay),
@@ -275,8 +278,8 @@ static int options_fail_unknown(struct kho_options *options, const char *name)
 {
     char names[MESSAGE_SIZE];
     size_t len = 0;
-    for (size_t i = 0; i < KHO_COUNT_OF(OPTIONS) && len < sizeof names; i++)
-        len += (size_t)snprintf(names + len, sizeof names - len, "%s%s", i > 0 ? ", " : "",
+    for (size_t i = PRIVATE_OPTIONS; i < KHO_COUNT_OF(OPTIONS) && len < sizeof names; i++)
+        len += (size_t)snprintf(names + len, sizeof names - len, "%s%s", len > 0 ? ", " : "",
                                 OPTIONS[i].name);
     return options_fail(options, -EINVAL, "unknown option '%.*s'; this libkho has the options %s",
                         quoted_len(name), name, names);

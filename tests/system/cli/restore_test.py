@@ -910,6 +910,7 @@ def test_single_records_are_restored_and_nothing_else_changes(old):
         "1/name": "overwrite", "1/home": "add", "1/job": "same", "1/secret": "erased", "1/born": "kept"}
     assert "kept 1 record that the backup lacks" in old.kho("restore", DIR, "people", "--group", "1", *KEY,
                                                             expect=1).text
+    assert "add --group" in old.kho("restore", DIR, "people", "1", *KEY, expect=1).text
     assert old.restore("people", "2/name", "3/name", expect=1) == {"2/name": "same", "3/name": "absent"}
     assert {key: old.kho("get", "people", key).out for key in records(old, "people")} == {
         "1/name": b"saved", "1/home": b"saved", "1/job": b"saved", "1/born": b"later", "12/name": b"later",

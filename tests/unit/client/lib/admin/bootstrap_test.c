@@ -267,7 +267,7 @@ static void test_refusals(void **state)
     fixture_init(&s);
     s.nodes[1].hello.epoch = 7;
     memset(s.nodes[1].hello.cluster.bytes, 9, 16);
-    expect_refusal(&s, -EEXIST, "b (host-b:7002)", "epoch 7");
+    expect_refusal(&s, -EEXIST, "the node at host-b:7002", "epoch 7");
     fixture_init(&s);
     s.nodes[2].connect = -ECONNREFUSED;
     expect_refusal(&s, -ECONNREFUSED, "c ([fd00::3]:7003)", "cannot be reached");

@@ -181,7 +181,9 @@ static void unknown_names_explained(void **state)
     char name[2000] = {0};
     assert_int_equal(kho_options_set(options, "deadline", "5"), -EINVAL);
     assert_error_contains("unknown option 'deadline'");
+    assert_error_contains("has the options cluster, ");
     assert_error_contains("deadline_ms");
+    assert_null(strstr(kho_options_error(options), "refuse_objects"));
     teardown(state);
     setup(state);
     assert_int_equal(kho_options_set(options, memset(name, 'x', sizeof name - 1), "5"), -EINVAL);
