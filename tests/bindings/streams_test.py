@@ -6,6 +6,7 @@ import gc
 import gzip
 import inspect
 import io
+import itertools
 import lzma
 import os
 import random
@@ -17,6 +18,7 @@ import threading
 import wsgiref.handlers
 import zipfile
 import zlib
+from concurrent import futures
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
@@ -469,3 +471,60 @@ def test_gathered_writes_of_asyncio_end_with_a_failure(site):
     store(site, b"previous")
     in_asyncio(site, main)
     assert reopen(site).read() == b"previous"
+
+
+@pytest.mark.parametrize("size", [100, len(DATA)])
+def test_asyncio_reads_nothing_after_a_cancelled_read(site, size):
+    """The read is cancelled after its thread has consumed the bytes, so a further read would leave a gap."""
+    async def main(client):
+        async with await client.open_object("scans", "1/a") as file:
+            await file.read(1)
+            file._shortcuts = _async_objects._SHORTCUTS_MAX
+            read = asyncio.create_task(file.read(10))
+            await asyncio.sleep(0)
+            futures.wait(client._threads._jobs.copy())
+            read.cancel()
+            with pytest.raises(asyncio.CancelledError):
+                await read
+            for method in file.read, file.readline:
+                with pytest.raises(kho.Error, match="ECANCELED"):
+                    await method(10)
+
+    store(site, DATA[:size])
+    in_asyncio(site, main)
+
+
+@pytest.mark.parametrize("size, expected", [(0, 1), (300, 1), (70000, 2)])
+def test_asyncio_gets_a_small_object_with_few_threads(site, trips, size, expected):
+    async def main(client):
+        async with await client.open_object("scans", "1/a") as file:
+            assert await file.read() == DATA[:size] and await file.read(1) == await file.readline() == b""
+        assert len(trips) == expected and file.closed
+        with pytest.raises(ValueError, match="closed"):
+            await file.read(1)
+
+    store(site, DATA[:size])
+    in_asyncio(site, main)
+
+
+def test_an_asyncio_listing_continues_after_an_error(site, trips, monkeypatch):
+    """The fifth call of libkho fails, in the middle of a trip to a thread."""
+    def list_next(handle):
+        if next(calls) == 5:
+            raise kho.Error(kho._native.EDEADLINE)
+        return real_list_next(handle)
+
+    async def main(client):
+        listing, listed = await client.list_objects("scans", group="3"), []
+        with pytest.raises(kho.Error, match="EDEADLINE"):
+            async for info in listing:
+                listed.append(info.name)
+        assert listed + [info.name async for info in listing] == names and len(trips) == 4
+
+    names, calls = [f"3/{i:02}" for i in range(15)], itertools.count(1)
+    real_list_next = _async_objects.Handle.list_next
+    for name in names:
+        site.client.create_object("scans", name).commit()
+    monkeypatch.setattr(_async_objects, "_LISTED_MAX", 5)
+    monkeypatch.setattr(_async_objects.Handle, "list_next", list_next)
+    in_asyncio(site, main)

@@ -26,7 +26,7 @@ from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar, cast
 from . import _calls as calls
 from . import _native as native
 from . import _retries as retries
-from ._async_objects import AsyncObject, ObjectThreads, async_listing
+from ._async_objects import AsyncListing, AsyncObject, ObjectThreads
 from ._errors import Error
 from ._native import CData, ffi, library
 from ._objects import BufferingReader, Handle, ObjectWriter
@@ -342,7 +342,7 @@ class AsyncClient:
     ) -> AsyncIterator[ObjectInfo]:
         """See Client.list_objects()."""
         handle = Handle(self._dispatcher.queue, collection, group, timeout)
-        return async_listing(handle, self._threads)
+        return AsyncListing(handle, self._threads)
 
     async def update(
         self,

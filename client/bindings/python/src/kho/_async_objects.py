@@ -13,6 +13,7 @@ import io
 import os
 import time
 import weakref
+from collections import deque
 from collections.abc import AsyncIterator, Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
@@ -31,6 +32,7 @@ _WAITED = f"it waited for {_THREADS_MAX} other calls on objects"
 # After this many calls of a file without a thread, the other tasks get a turn.
 _SHORTCUTS_MAX = 128
 _GATHERED_BYTES_MAX = 512 << 10
+_LISTED_MAX = 128  # per trip to a thread; libkho looks up as many at once
 
 
 class ObjectThreads:
@@ -127,7 +129,8 @@ class AsyncObject:
     """An ObjectReader or an ObjectWriter for `async with` and `async for`.
 
     Its methods are those of that class. Cancelling one cancels the transfer,
-    but a commit that has begun may still take effect.
+    so later reads and commits fail with ECANCELED. A commit that has begun may
+    still take effect.
     """
 
     def __init__(
@@ -142,6 +145,8 @@ class AsyncObject:
         self._running = 0  # the calls that a thread may have
         self._shortcuts = 0  # the calls without a thread since the last with one
         self._failed = False  # after a failure, the file must judge each write
+        self._cancelled = False
+        self._buffered = 0  # no more than read() can return without a thread
         self._gathered = bytearray()
         self._may_gather = False  # the latest call with a thread wrote bytes
 
@@ -154,19 +159,26 @@ class AsyncObject:
         return not self._open.alive or self._file.closed
 
     async def read(self, size: int | None = -1) -> bytes:
-        file = self._file
-        if isinstance(file, BufferingReader) and self._take_shortcut():
-            if type(size) is int and 0 <= size <= file.buffered():
-                return file.read(size)
-        return await self._run(lambda: self._file.read(size))
+        if type(size) is int and 0 < size <= self._buffered:
+            self._shortcuts += 1
+            if self._shortcuts <= _SHORTCUTS_MAX:
+                self._buffered -= size
+                return self._file.read(size)
+
+        file = self._reader()
+        if file.has_rest() and self._take_shortcut():
+            data = file.read(size)
+        else:
+            data = await self._run(lambda: file.read(size))
+        self._buffered = file.buffered() if self._is_idle() else 0
+        return data
 
     async def readline(self, size: int | None = -1) -> bytes:
-        file = self._file
-        if isinstance(file, BufferingReader) and self._take_shortcut():
-            line = file.buffered_line(size) if type(size) is int else None
-            if line is not None:
+        file, self._buffered = self._reader(), 0
+        if type(size) is int and self._take_shortcut():
+            if (line := file.buffered_line(size)) is not None:
                 return line
-        return await self._run(lambda: self._file.readline(size))
+        return await self._run(lambda: file.readline(size))
 
     async def write(self, data: bytes | bytearray | memoryview) -> int:
         writer = self._writer()
@@ -223,16 +235,28 @@ class AsyncObject:
         while line := await self.readline():
             yield line
 
+    def _reader(self) -> BufferingReader:
+        if not self._open.alive:
+            raise ValueError("the object is closed")
+        if not isinstance(self._file, BufferingReader):
+            raise io.UnsupportedOperation("the object is open for writing")
+        # A cancelled read may have consumed bytes, which would leave a gap.
+        if self._cancelled:
+            raise Error(native.ECANCELED, "open the object again")
+        return self._file
+
     def _writer(self) -> ObjectWriter:
         if not isinstance(self._file, ObjectWriter):
             raise io.UnsupportedOperation("the object is open for reading")
         return self._file
 
+    def _is_idle(self) -> bool:
+        return self._open.alive and not self._running
+
     def _take_shortcut(self) -> bool:
         """Return whether the loop's thread may use the file for one call."""
         self._shortcuts += 1
-        idle = self._open.alive and not self._running
-        return idle and self._shortcuts <= _SHORTCUTS_MAX
+        return self._is_idle() and self._shortcuts <= _SHORTCUTS_MAX
 
     def _after_gathered(self, call: Callable[[], T]) -> T:
         """Make a call in a thread. No call overtakes the gathered bytes."""
@@ -247,9 +271,15 @@ class AsyncObject:
 
     def _release(self) -> None:
         """End the transfer, without waiting for a thread or for the nodes."""
-        if isinstance(self._file, ObjectWriter):
-            self._file._end()
-        if self._open.detach():
+        file, self._buffered = self._file, 0
+        if isinstance(file, ObjectWriter):
+            file._end()
+        if not self._open.detach():
+            return
+        is_done = isinstance(file, BufferingReader) and file.has_fetched_all()
+        if is_done and not self._running:
+            self._handle.close()  # It has no request to wait for.
+        else:
             self._threads.close_later(self._handle)
 
     async def _run(self, call: Callable[[], T]) -> T:
@@ -258,11 +288,14 @@ class AsyncObject:
 
         # A cancelled call stays counted, because its thread may continue.
         self._running += 1
-        self._shortcuts, self._may_gather = 0, False
+        self._shortcuts, self._buffered, self._may_gather = 0, 0, False
         try:
             result = await self._threads.run(
                 self._handle, lambda: self._after_gathered(call), transfer=True
             )
+        except asyncio.CancelledError:
+            self._cancelled = True
+            raise
         except Exception:
             self._failed = True
             self._running -= 1
@@ -282,8 +315,33 @@ def _close_forgotten(
         loop.call_soon_threadsafe(threads.close_later, handle)
 
 
-async def async_listing(
-    handle: Handle, threads: ObjectThreads
-) -> AsyncIterator[ObjectInfo]:
-    while info := await threads.run(handle, handle.list_next):
-        yield info
+class AsyncListing:
+    """Iterates over objects. After an error, it continues and skips none."""
+
+    def __init__(self, handle: Handle, threads: ObjectThreads) -> None:
+        self._handle, self._threads = handle, threads
+        self._fetched: deque[ObjectInfo] = deque()
+        self._ended = False
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> ObjectInfo:
+        while not self._fetched:
+            # A thread sets `_ended` after it has appended its last entry.
+            if self._ended and not self._fetched:
+                raise StopAsyncIteration
+            await self._threads.run(self._handle, self._fetch)
+        return self._fetched.popleft()
+
+    async def aclose(self) -> None:
+        self._ended = True
+        self._fetched.clear()
+
+    def _fetch(self) -> None:
+        with self._handle.calling:
+            for _ in range(_LISTED_MAX):
+                if self._ended or not (info := self._handle.list_next()):
+                    self._ended = True
+                    return
+                self._fetched.append(info)

@@ -13,6 +13,7 @@ import sys
 import threading
 import weakref
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from typing import Any, Self
 
 from . import _native as native
@@ -23,6 +24,7 @@ from ._types import OMITTED, ObjectInfo, Omitted, Version
 from ._wrappers import Wrappers
 
 _PIECE = 1 << 20  # the most bytes per call of libkho
+_INLINE_MAX = 16 << 10  # Opening an object of this size usually fetches it.
 
 
 def _error(status: int, detail: str = "") -> Error:
@@ -344,6 +346,8 @@ class _GrowingReader(_RawReader):
         return self._position  # faster than the default, which seeks
 
     def readinto(self, buffer: Any) -> int:
+        if self._position >= self._end:
+            return 0
         if self._position != self._streak.stop:
             self._streak = range(self._position, self._position)
         limit = max(len(self._streak), io.DEFAULT_BUFFER_SIZE)
@@ -373,8 +377,8 @@ class ObjectReader(io.BufferedReader):
 
         length = info.size if length is None else length
         end = unsigned(start, "offset", 63) + unsigned(length, "length", 63)
-        self._open(handle, start, min(end, info.size))
         self.info, self._handle = info, handle
+        self._open(handle, start, min(end, info.size))
 
     def _open(self, handle: Handle, start: int, end: int) -> None:
         super().__init__(_RawReader(handle, start, end))
@@ -388,12 +392,27 @@ class BufferingReader(ObjectReader):
         size = min(max(end - start, 1), _PIECE)
         io.BufferedReader.__init__(self, self._raw, size)
 
+        if self.info.size <= _INLINE_MAX:
+            with suppress(Error):  # The first read tries again.
+                self.peek()
+
+    def has_rest(self) -> bool:
+        """Return whether the buffer reaches to the end of the range."""
+        return self._raw._position >= self._raw._end
+
+    def has_fetched_all(self) -> bool:
+        """Return whether libkho has delivered the whole range."""
+        return self._raw._streak == range(self._raw._start, self._raw._end)
+
     def buffered(self) -> int:
         """Return how many bytes can be read without a call of libkho."""
         return self._raw._position - self.tell()
 
     def buffered_line(self, size: int) -> bytes | None:
         """Work like readline(), or return None if that might call libkho."""
+        if self.has_rest():
+            return self.readline(size)
+
         # A seek stays within the buffer only if that is not exhausted.
         available = max(self.buffered() - 1, 0)
         if 0 <= size <= available:
