@@ -292,44 +292,32 @@ def _record(
 
 
 def _records(
-    completion: CData,
-    with_values: bool,
-    rows: list[Row] | None = None,
-    *,
-    changes: bool = False,
+    completion: CData, with_values: bool, *, changes: bool = False
 ) -> list[Record | Error | None]:
     """Copy all results of a completion. A result that has failed is None.
 
-    `rows` saves the copies of their keys. This does without _record() and even
-    Record(), because each call and each access through cffi would cost about
-    as much as libkho needs for the record.
+    This does without _record(), because each call and each access through cffi
+    would cost about as much as libkho needs for the record.
     """
-    results: list[Record | Error | None] = []
     if not completion.count:
-        return results
-    layout, memory = native.WHOLE_RESULT, _memory
-    new_object, new_tuple = object.__new__, tuple.__new__
+        return []
+    layout, memory, new_tuple = native.WHOLE_RESULT, _memory, tuple.__new__
     raw = _buffer(completion.records, completion.count * layout.size)
-
-    for (
-        status, counter, writer, key, key_length, value, length, digest,
-        expires, deleted,
-    ) in layout.iter_unpack(raw):
-        if status:
-            results.append(None)
-            continue
-        record = new_object(Record)
-        known = rows and rows[len(results)][0]  # An append's key is empty.
-        record.key = known or memory[key:key + key_length]
-        record.deleted = deleted = changes and deleted != 0
-        has_value = with_values and not deleted
-        record.value = memory[value:value + length] if has_value else None
-        record.length = length
-        record.version = new_tuple(Version, (counter, writer))
-        record.hash = digest
-        record.expires = expires or None
-        results.append(record)
-    return results
+    return [
+        None if status else Record(
+            memory[key:key + key_length],
+            None if deleted or not with_values else memory[value:value + size],
+            size,
+            new_tuple(Version, (counter, writer)),
+            digest,
+            expires or None,
+            changes and deleted != 0,
+        )
+        for (
+            status, counter, writer, key, key_length, value, size, digest,
+            expires, deleted,
+        ) in layout.iter_unpack(raw)
+    ]
 
 
 def _failures(
@@ -747,7 +735,7 @@ class _BatchCall(_GeneralCall[T]):
 class ReadBatch(_BatchCall[list[Record | None]]):
     def _decode(self, completion: CData) -> list[Record | None] | Error:
         with_values = self._operation == native.OP_GET
-        results = _records(completion, with_values, self._rows)
+        results = _records(completion, with_values)
         failed = False
         for index, result in _failures(completion, results):
             results[index] = _read_failure(result)
@@ -772,7 +760,7 @@ class WriteBatch(_BatchCall[list[Record]]):
         attach_results(interruption, cast(list[Record | Error], results))
 
     def _decode(self, completion: CData) -> list[Record] | Error:
-        results = _records(completion, False, self._rows)
+        results = _records(completion, False)
         for index, result in _failures(completion, results):
             results[index] = _write_failure(
                 result, self._operation, self._collection, self._rows[index][1]
