@@ -35,24 +35,54 @@ static char *add_hex(char *to, const uint8_t *bytes, size_t len)
     return to + 2 * len;
 }
 
-/* Adds the content of a JSON string. Returns NULL if the bytes have a control character other than
- * a tab or a line break. */
+/* What follows the backslash of an escaped byte, or 0. */
+static const char ESCAPES[UINT8_MAX + 1] = {
+    ['"'] = '"', ['\\'] = '\\', ['\n'] = 'n', ['\r'] = 'r', ['\t'] = 't'};
+static const uint64_t ONES = UINT64_MAX / 0xFF; /* has a 1 in each byte */
+
+/* Returns the top bit of each byte of `word` that is below `limit`, which is at most 0x80. Setting
+ * those bits first keeps the subtraction from borrowing across bytes. */
+static uint64_t bytes_below(uint64_t word, uint8_t limit)
+{
+    return ~(((word | ONES << 7) - limit * ONES) | word) & ONES << 7;
+}
+
+/* Like add_escaped() for the first 8 of at least 16 bytes. It may write 8 bytes beyond the end. */
+static char *add_escaped_word(char *to, const uint8_t *bytes)
+{
+    uint64_t word = kho_load64(bytes);
+    uint64_t special = bytes_below(word, 0x20) | bytes_below(word ^ '"' * ONES, 1) |
+                       bytes_below(word ^ '\\' * ONES, 1);
+    memcpy(to, bytes, 8);
+
+    /* Each backslash moves the remaining bytes back by one place. */
+    for (; special != 0; special &= special - 1, to++) {
+        size_t i = (size_t)__builtin_ctzll(special) / 8;
+        if (ESCAPES[bytes[i]] == 0)
+            return NULL;
+        to[i] = '\\';
+        to[i + 1] = ESCAPES[bytes[i]];
+        memcpy(to + i + 2, bytes + i + 1, 8);
+    }
+    return to + 8;
+}
+
+/* Adds the content of a JSON string, in at most 2 * len bytes. Returns NULL if the bytes have a
+ * control character other than a tab or a line break. */
 static char *add_escaped(char *to, const uint8_t *bytes, size_t len)
 {
-    for (size_t i = 0; i < len; i++) {
-        uint8_t c = bytes[i];
-        bool needs_backslash = c == '"' || c == '\\';
-        if (c < 0x20) {
-            c = c == '\n' ? 'n' : c == '\r' ? 'r' : c == '\t' ? 't' : 0;
-            needs_backslash = true;
-            if (c == 0)
-                return NULL;
-        }
+    size_t at = 0;
+    for (; len - at >= 16; at += 8)
+        if ((to = add_escaped_word(to, bytes + at)) == NULL)
+            return NULL;
 
-        /* Values are often JSON, whose quotes would defeat the prediction of a branch. */
-        *to = '\\';
-        to += needs_backslash;
-        *to++ = (char)c;
+    for (; at < len; at++) {
+        char escape = ESCAPES[bytes[at]];
+        if (escape != 0)
+            *to++ = '\\';
+        else if (bytes[at] < 0x20)
+            return NULL;
+        *to++ = escape != 0 ? escape : (char)bytes[at];
     }
     return to;
 }

@@ -12,11 +12,14 @@ size_t detect_utf8_prefix(const uint8_t *bytes, size_t len)
          * byte, and subtracting it sets the top bit of a zero byte. With fewer than eight bytes
          * left, the word 0 fails this test. */
         uint64_t word = len - at >= 8 ? kho_load64(bytes + at) : 0;
-        if (((word | (word - ones)) & ones << 7) == 0) {
+        uint64_t stops = (word | (word - ones)) & ones << 7;
+        if (stops == 0) {
             at += 8;
             continue;
         }
 
+        /* A borrow marks only bytes after a zero, so the first mark is exact. */
+        at += (size_t)__builtin_ctzll(stops) / 8;
         uint8_t first = bytes[at];
         if (first >= 1 && first < 0x80) {
             at++;

@@ -70,6 +70,21 @@ static void test_every_byte_at_every_position(void **state)
     }
 }
 
+/* Several escapes within eight bytes move each other, and a byte can affect its neighbour. */
+static void test_mixtures_of_special_bytes(void **state)
+{
+    (void)state;
+    static const char *const pieces[] = {"\"", "\\", "\n",   "\t", " ", "!",
+                                         "#",  "]",  "\x7F", "ệ",  "Đ"};
+    for (uint64_t seed = 0; seed < 2000; seed++) {
+        char text[40 * sizeof "ệ"], *end = text;
+        for (uint64_t i = 0; i <= seed % 40; i++)
+            end = stpcpy(end,
+                         pieces[XXH3_64bits_withSeed(&i, sizeof i, seed) % KHO_COUNT_OF(pieces)]);
+        assert_same_for_bytes(text, strlen(text));
+    }
+}
+
 static void test_valid_and_invalid_utf8(void **state)
 {
     (void)state;
@@ -118,6 +133,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_every_byte_at_every_position),
+        cmocka_unit_test(test_mixtures_of_special_bytes),
         cmocka_unit_test(test_valid_and_invalid_utf8),
         cmocka_unit_test(test_the_longest_and_the_shortest_lines),
     };
