@@ -34,30 +34,32 @@ class Feature:
     sizes: tuple[int, int] = (300, 64 << 10)
 
 
-SINGLE, BULK, PIECES, PIECE_SIZES = (500, 100), (50_000, 500), (4096, 32), (8 << 10, 1 << 20)
+SINGLE, BULK, PIECES, PIECE_SIZES = (300, 100), (50_000, 500), (4096, 32), (8 << 10, 1 << 20)
+# Writes wait for the disk, so they would take most of the time if there were as many.
+SINGLE_WRITES, BULK_WRITES, WRITTEN_PIECES = (100, 25), (20_000, 200), (2048, 16)
 FEATURES = {
-    "put": Feature(SINGLE),
+    "put": Feature(SINGLE_WRITES),
     "get": Feature(SINGLE, "put-batch"),
     "stat": Feature(SINGLE, "put-batch"),
-    "append": Feature(SINGLE),
-    "delete": Feature(SINGLE, "put-batch", consumes=True),
-    "update": Feature(SINGLE, "put-batch"),
-    "put-batch": Feature(BULK),
+    "append": Feature(SINGLE_WRITES),
+    "delete": Feature(SINGLE_WRITES, "put-batch", consumes=True),
+    "update": Feature(SINGLE_WRITES, "put-batch"),
+    "put-batch": Feature(BULK_WRITES),
     "get-batch": Feature(BULK, "put-batch"),
     "stat-batch": Feature(BULK, "put-batch"),
-    "append-batch": Feature(BULK),
-    "delete-batch": Feature((20_000, 500), "put-batch", consumes=True),
+    "append-batch": Feature(BULK_WRITES),
+    "delete-batch": Feature((10_000, 200), "put-batch", consumes=True),
     "erase": Feature((1000, 100), "put-batch", consumes=True),
     "list": Feature(BULK, "put-batch"),
     "group": Feature((20_000, 500), "put-batch"),
     "scan": Feature(BULK, "put-batch"),
     "feed": Feature(BULK, "put-batch"),
-    "object-write": Feature(PIECES, sizes=PIECE_SIZES),
+    "object-write": Feature(WRITTEN_PIECES, sizes=PIECE_SIZES),
     "object-read": Feature(PIECES, "object-write", sizes=PIECE_SIZES),
-    "object-put": Feature(SINGLE),
+    "object-put": Feature(SINGLE_WRITES),
     "object-get": Feature(SINGLE, "object-put"),
     "object-stat": Feature(SINGLE, "object-put"),
-    "object-delete": Feature(SINGLE, "object-put", consumes=True),
+    "object-delete": Feature(SINGLE_WRITES, "object-put", consumes=True),
     "object-list": Feature((2000, 100), "object-put"),
 }
 
@@ -117,7 +119,7 @@ def start_driver(name: str, command: Sequence[str], variables: Mapping[str, str]
 class CommandLine:
     """Runs `program`. Its output goes to a pipe, as in a script."""
 
-    PROCESSES = 10  # for a feature that handles one record per process
+    PROCESSES = 5  # for a feature that handles one record per process
 
     def __init__(self, program: str, variables: Mapping[str, str], data: bytes, scratch: str) -> None:
         self.program, self.variables, self.data, self.scratch = program, variables, data, scratch
@@ -184,7 +186,7 @@ class CommandLine:
 class Gateway:
     """Sends requests with boto3 to the gateway with the process id `pid`. `variables` are those that it prints."""
 
-    REQUESTS = 100  # for a feature that handles one record per request
+    REQUESTS = 30  # for a feature that handles one record per request
     DELETES_MAX = 1000  # S3's limit for one request
 
     def __init__(self, pid: int, variables: Mapping[str, str], data: bytes) -> None:
