@@ -306,13 +306,17 @@ static void check_replacement(struct fill *fill)
 
         char address[32];
         snprintf(address, sizeof address, "%s:%u", standby->name, VNET_PORT + n);
-        const struct kho_node_change change = {
-            .verb = KHO_NODE_REPLACE,
-            .name = workload_node_at(w, map, (map->authority + 1) % map->node_count)->name,
-            .replacement = standby->name,
-            .address = address};
+        const uint32_t index = (map->authority + 1) % map->node_count;
+        struct map_node replaced;
+        map_node(map, index, &replaced);
+        const struct kho_node_change change = {.verb = KHO_NODE_REPLACE,
+                                               .name = workload_node_at(w, map, index)->name,
+                                               .replacement = standby->name,
+                                               .address = address};
         const uint64_t id = map_changes_begin(&w->map_changes);
         map_changes_add(&w->map_changes, MAP_FIELD_NODE, standby->name, 1);
+        map_changes_add(&w->map_changes, MAP_FIELD_DRAINS, standby->name, 0);
+        map_changes_add(&w->map_changes, MAP_FIELD_WEIGHT, standby->name, replaced.weight);
         map_changes_add(&w->map_changes, MAP_FIELD_DRAINS, change.name, 1);
 
         struct call_result call = {0};
