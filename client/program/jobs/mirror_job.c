@@ -94,9 +94,10 @@ static int derive_target(const struct args *args, const struct target *source,
     /* The mirror must be an admin of the target, where it creates and renames collections. */
     rc = role_check(args, certs_option, ROLES_ADMIN, error);
     if (rc != 0 && !args_flag(args, "to-certs"))
-        return ops_fail(error, rc,
-                        "the mirror needs an admin's certificate for the target, and --certs is "
-                        "not one; name it with --to-certs");
+        return ops_fail(
+            error, rc,
+            "the mirror needs the certificate of an admin for the target, and --certs is "
+            "not one; name it with --to-certs");
     return rc;
 }
 

@@ -75,10 +75,11 @@ def await_waiting(job, message=WAITING):
         text += more
 
 
+# The mirror would not begin beside the restored copies.
 JOBS = {"imported": lambda site: site.start_import("imported"),
+        "people": lambda site: site.start_mirror("2"),
         "restored": lambda site: site.start_restore("restored", "1"),
-        "restored-in-lanes": lambda site: site.start_restore("restored-in-lanes", "2"),
-        "people": lambda site: site.start_mirror("2")}
+        "restored-in-lanes": lambda site: site.start_restore("restored-in-lanes", "2")}
 
 
 def finish(site, job):
