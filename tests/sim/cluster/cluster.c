@@ -546,7 +546,8 @@ static bool create_and_start_shard(struct node_shard *s, const struct shard_opti
     struct file_found *files = calloc(count + 1, sizeof *files);
     KHO_ASSERT(files != NULL);
     vdisk_list(s->disk, files, count);
-    struct medium_owner owner = {.incarnation = s->node->incarnation, .shard = s->number};
+    struct medium_owner owner = {
+        .incarnation = s->node->incarnation, .shard = s->number, .keyring = &options.keyring};
     s->corrupt_file = medium_startup_blocking_file(s->disk, &owner);
     s->damage_logged = false;
     s->stray_segment = 0;

@@ -146,6 +146,28 @@ static bool manifest_is_blank(const struct vdisk *disk, const struct medium_owne
     return memcmp(found, expected, sizeof found) == 0;
 }
 
+/* Returns false if an encrypted manifest has not recorded the valid map in `file` yet, and the tag
+ * that follows that map is damaged. Nothing then shows that the shard has stored it. */
+static bool map_is_authentic(const uint8_t *manifest, const struct medium_owner *owner,
+                             const uint8_t *file, size_t len)
+{
+    const struct crypto_bytes map = {file, kho_load32(file + MAP_LENGTH)};
+    struct cipher_key key, tag;
+    uint8_t *contents = medium_manifest_is_encrypted(manifest)
+                            ? medium_manifest_open(manifest, owner->keyring)
+                            : NULL;
+    if (contents == NULL)
+        return true;
+
+    memcpy(&key, contents + E_MAP_KEY, sizeof key);
+    fake_derive(NULL, &key, map, &tag);
+    bool is_authentic =
+        memcmp(&tag, contents + E_MAP_TAG, sizeof tag) == 0 ||
+        (len - map.len >= sizeof tag && memcmp(&tag, file + map.len, sizeof tag) == 0);
+    free(contents);
+    return is_authentic;
+}
+
 uint8_t medium_startup_blocking_file(const struct vdisk *disk, const struct medium_owner *owner)
 {
     static const struct file_name names[] = {{.kind = FILE_MANIFEST}, {.kind = FILE_MAP}};
@@ -158,7 +180,8 @@ uint8_t medium_startup_blocking_file(const struct vdisk *disk, const struct medi
         if (bytes == NULL)
             continue;
         bool valid = names[i].kind == FILE_MANIFEST ||
-                     map_valid(bytes, len + TRAILING_ZEROS_MAX, manifest + M_CLUSTER);
+                     (map_valid(bytes, len + TRAILING_ZEROS_MAX, manifest + M_CLUSTER) &&
+                      map_is_authentic(manifest, owner, bytes, len + TRAILING_ZEROS_MAX));
         if (valid && names[i].kind == FILE_MANIFEST)
             len = kho_load64(manifest + M_LENGTH); /* a start does not need the checkpoint */
         if (!valid || vdisk_unreadable(disk, names[i], 0, len))

@@ -36,7 +36,7 @@ enum {
 struct medium_owner {
     struct kho_id cluster, incarnation;
     uint32_t shard;
-    const struct keyring *keyring; /* needed only to scan an encrypted shard */
+    const struct keyring *keyring; /* needed only for an encrypted shard */
 };
 
 /* Reads a file up to its last non-zero byte, and stores that length in `*ret_len`. Returns a buffer
