@@ -73,7 +73,10 @@ def error_of(call, *args, **options):
 
 def socket_name(pid):
     """Returns the abstract address on which a relay listens."""
-    targets = {os.readlink(fd) for fd in Path(f"/proc/{pid}/fd").iterdir()}
+    targets = set()
+    for fd in Path(f"/proc/{pid}/fd").iterdir():
+        with contextlib.suppress(FileNotFoundError):  # The relay closes other descriptors meanwhile.
+            targets.add(os.readlink(fd))
     rows = (line.split() for line in Path(f"/proc/{pid}/net/unix").read_text().splitlines())
     name, = {row[7] for row in rows if f"socket:[{row[6]}]" in targets and row[7:]}
     return "\0" + name[1:]
