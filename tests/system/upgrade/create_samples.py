@@ -7,6 +7,7 @@ import json
 import os
 import random
 import shutil
+import struct
 import time
 from pathlib import Path
 
@@ -303,6 +304,71 @@ def create_related(clusters, target):
     pack(target / "related.tar.xz", time=time.time())
 
 
+def has_open_cold_segment(node):
+    """Reads the lists of segments in the manifests (node/store/format/manifest.h)."""
+    for file in Path(node.data).glob("*/manifest"):
+        manifest = file.read_bytes()
+        for number in range(int.from_bytes(manifest[116:120], "little")):
+            sealed, _, _, flags = struct.unpack_from("4B", manifest, 256 + 160 * number + 20)
+            if flags & 8 and not sealed:
+                return True
+    return False
+
+
+def mirror_from_another_site(clusters, node):
+    """Gives the node a mirror's copy, and a revocation that the mirror has copied."""
+    source = start_node(clusters, "b")
+    kho("cluster", "init", source.address, "--names", "b", "--partitions", "8", "--out", "b.map")
+    kho("cert", "issue", "admin", "mirror", "--ca", "pki", "--lifetime", "20y")
+    kho("cert", "issue", "service", "tax", "--ca", "pki", "--lifetime", "20y")
+    for command in ("collection create cars", "put cars 29A-12345 Lan", "cert revoke pki/admin/mirror pki/service/tax",
+                    f"mirror sync cars --to {node.address} --to-certs pki/admin/mirror"):
+        kho(*command.split(), "--cluster", source.address)
+    source.stop()
+
+
+def create_aged(clusters, target):
+    """A node that was killed with an open cold segment. It has a restored record that has kept its age, a mirror's copy,
+    and a CSV file's key. Its map remembers a former name, a released hold and a withdrawn grant. The backup has the
+    ledger of a dropped collection, and the export has a new registration after an erasure."""
+    clock = Clock()
+    create_pki()
+    node = start_node(clusters, "a")
+    kho("cluster", "init", node.address, "--names", "a", "--partitions", "8", "--out", "map")
+    os.environ["KHO_CLUSTER"] = node.address
+    os.mkdir(path("kept"))
+    kho("key", "add", "kept/backup.keys")
+    backup = "kept/backup", "--key-file", "kept/backup.keys"
+
+    Path(path("kept/rows.csv")).write_text("\ufeffname,number\n" + "".join(f"{name},{key}\n" for key, name in ROWS.items()))
+    for name in "people", "orders":
+        kho("collection", "create", name, "--retention", "20y", "--keep-deletes", "20y")
+        kho("import", name, "kept/rows.csv", "--key", "number")
+    clock.step(10 * DAY)
+    kho("backup", "create", *backup)
+    kho("put", "people", "2/name", "wrong")
+    kho("restore", *backup, "people", "2/name", "--point", "1", "--yes")
+
+    kho("grant", "add", "registry", "people", "list", *GRANT)
+    kho("grant", "rm", "registry", "people")
+    kho("hold", "add", "case-1", "people", "3/name")
+    kho("hold", "release", "case-1", "--yes")
+    kho("collection", "rename", "people", "citizens", "--yes")
+    kho("erase", "orders", "1/name", "--receipt", "order-receipts")
+    kho("collection", "drop", "orders", "--permanent", "--yes")
+    kho("backup", "create", *backup)
+    mirror_from_another_site(clusters, node)
+
+    kho("erase", "citizens", "1/name", "--receipt", "receipts", "--now")
+    wait_for("a complete receipt", lambda: kho("receipt", "advance", "receipts", expect=None).code == 0, 60)
+    kho("put", "citizens", "1/name", "again")
+    kho("export", "citizens", "kept/citizens.kho")
+    node.kill()
+    assert has_open_cold_segment(node)
+    keep_node(node)
+    pack(target / "aged.tar.xz", time=clock.now())
+
+
 def create_wire(clusters, target):
     """An empty node, and all that it then exchanges with clients as one of three."""
     create_pki()
@@ -362,8 +428,8 @@ def create_names(clusters, target):
 def test_create_samples(clusters):
     version, target = kho("version", "--json").json()["version"], Path(path("samples"))
     assert not (SAMPLES / version).exists(), "the samples of a release never change"
-    for create in (create_archives, create_plain, create_secured, create_large, create_guarded, create_related, create_wire,
-                   create_names):
+    for create in (create_archives, create_plain, create_secured, create_large, create_guarded, create_related, create_aged,
+                   create_wire, create_names):
         with Sandbox():
             create(clusters, target)
     shutil.copytree(target, SAMPLES / version)

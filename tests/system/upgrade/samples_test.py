@@ -207,6 +207,49 @@ def test_a_restore_gets_the_csv_header_and_the_erasures_of_a_renamed_copy(sample
 
 
 @pytest.mark.lengthy
+def test_cold_segments_ages_former_names_and_proofs_are_read(sample, clusters):
+    if not is_at_least(sample, "0.6.0"):
+        return  # That release had none of them.
+
+    set_date(unpack("aged")["time"] + DAY)
+    start_node(clusters)
+    run(KHO, "node", "set-address", "--all")
+    run(KHO, "verify", "--deep")
+    assert len(keys(run(KHO, "ls", "citizens"))) == 100
+    assert run(KHO, "get", "citizens", "2/name").out == b"citizen 2 " * 30 + b",2/name"
+    assert "--copy-of citizens" in " ".join(run(KHO, "collection", "create", "people", expect=6).text.split())
+
+    # The import is eleven days old. The restore of 2/name and the new registration are from yesterday.
+    run(KHO, "collection", "set", "citizens", "--retention", "5d", "--yes")
+    run(KHO, "expire", "citizens")
+    assert keys(run(KHO, "ls", "citizens")) == [b"1/name"]
+
+    run(KHO, "collection", "create", "again", "--copy-of", "citizens")
+    assert "counts as a new registration" in " ".join(run(KHO, "import", "again", "citizens.kho").text.split())
+    assert run(KHO, "get", "again", "1/name").out == b"again"
+
+    # Only the stored layout names the column with the keys.
+    run(KHO, "del", "citizens", "1/name")
+    run(KHO, "import", "citizens", "rows.csv", expect=8)
+    assert len(keys(run(KHO, "ls", "citizens"))) == 99
+
+    run(KHO, "mirror", "promote", "cars", "--accept-grants", "--accept-lost-source", "--yes")
+    assert run(KHO, "get", "cars", "29A-12345").out == b"Lan"
+    assert "revoked" in run(KHO, "get", "cars", "29A-12345", "--certs", "pki/service/tax", expect=10).text
+
+
+def test_a_restore_applies_the_ledger_of_a_dropped_collection(sample, clusters):
+    if not is_at_least(sample, "0.6.0"):
+        return  # That release did not save it.
+
+    set_date(unpack("aged")["time"] + 3653 * DAY)
+    os.environ["KHO_CERTS"] = path("pki/admin/lan")
+    kho = clusters.of([clusters.member("a", certs=path("pki/node/a"), options=MODEST)], "other", partitions=8).kho
+    kho("restore", "backup", "--key-file", "backup.keys", "orders", "--point", "1", "--yes")
+    assert set(keys(kho("ls", "orders"))) == {b"%d/name" % number for number in range(100) if number != 1}
+
+
+@pytest.mark.lengthy
 @pytest.mark.parametrize("sample", [LAST_RELEASE], indirect=True)
 def test_recorded_requests_get_the_recorded_responses(clusters, sample):
     facts = unpack("wire")
