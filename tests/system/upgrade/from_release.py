@@ -235,7 +235,7 @@ def changes_of(tool):
 
 
 def test_aged_nodes_keep_every_record(clusters, release):
-    """The new nodes also compact the segments that the old ones have written, beside a consumer of the feed."""
+    """The new nodes also compact the segments that the old ones have written, beside a consumer of the feed and all jobs."""
     def wait_for_compaction():
         load.advance(100)
         wait_for("a compaction on each node",
@@ -243,9 +243,8 @@ def test_aged_nodes_keep_every_record(clusters, release):
 
     enter_mount_namespace()
     site = SmallSite(clusters, release, PRESENT)
-    site.old("auditor", "add", "main")
-    Job("audit", "audit", path("audit"), *certs("auditor", "main"), "--cluster", site.cluster.seeds(),
-        program=release.agent).start()
+    spare, running_backup = site.form([site.member("m")], "other"), (path("running"), *site.backup[1:])
+    jobs = start_jobs(site, spare, running_backup)
     load = FollowedLoad(site, release)
     expected = age(site)
     wait_for_compaction()
@@ -261,9 +260,21 @@ def test_aged_nodes_keep_every_record(clusters, release):
     assert after == before and len(after) == 2 * 6000
     assert {key: json.loads(change["value"])["tag"] for key, change in after.items() if "value" in change} == expected
 
+    say("the mirror and the backups have every record too")
+    new = types.SimpleNamespace(kho=site.next)
+    moment()
+    assert [job.name for job in jobs.values() if not job.running()] == []
+    jobs["backup"].stop()
+    site.next("backup", "create", *running_backup)
+    for name in "people", "register", "history":
+        records = copies.records(new, name)
+        wait_for("the mirror's copy", lambda: copies.records(spare, name) == records, 120)
+        site.next("restore", *running_backup, name, "--as", name + "-restored", "--yes")
+        copies.check_equal(copies.records(new, name + "-restored"), records, "all is restored")
+
     say("the erasures still apply to the backup from before them")
     site.next("restore", *site.backup, "register", "--point", "1", "--as", "earlier", "--yes")
-    restored = copies.records(types.SimpleNamespace(kho=site.next), "earlier")
+    restored = copies.records(new, "earlier")
     assert restored.keys() == {"k/%d" % number for number in range(6000) if number % 700 != 4}
 
 

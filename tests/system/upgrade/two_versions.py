@@ -204,14 +204,15 @@ class Crowd:
         return good > 0 and failed == 0
 
 
-def start_jobs(site, spare):
+def start_jobs(site, spare, backup=None):
+    """`backup` replaces the site's directory and key."""
     site.old("auditor", "add", "main")
     os.mkdir(path("receipts"))
     key = site.ca.issue("admin", "mirror")
     trust(key, site.external)
     site.old("cert", "revoke", key)
     jobs = {args[0]: Job(args[0], *args, "--cluster", site.cluster.seeds(), program=site.older.agent) for args in (
-        ("repair",), ("backup", *site.backup, "--interval", "3s"), ("receipts", path("receipts")),
+        ("repair",), ("backup", *(backup or site.backup), "--interval", "3s"), ("receipts", path("receipts")),
         ("mirror", "--to", spare.seeds(), "--to-certs", key),
         ("audit", path("audit"), *certs("auditor", "main")),
         ("monitor", "--listen", "127.0.0.1:%d" % free_ports(1)[0], *certs("monitor", "watcher")))}
