@@ -239,23 +239,52 @@ static void list_records(struct listing *listing, struct connection *connection)
     }
 }
 
-/* If the group is named by a UUID, also lists the group of its 16 bytes, as an erasure would. */
+static void stray_cb(struct kho *client, const struct kho_result *results, size_t count, void *arg)
+{
+    (void)count;
+    struct listing *listing = arg;
+    const int status = results->status;
+    waited_status_cb(client, status == KHO_ENOTFOUND ? 0 : status, &listing->page);
+    if (status == 0)
+        print_result(listing, results, NULL);
+}
+
+/* Lists the record whose key is `uuid`, if it lies in the range. */
+static void list_stray(struct listing *listing, struct connection *connection)
+{
+    const struct kho_range *range = &listing->range;
+    const struct kho_item key = {.key = listing->uuid, .key_len = UUID_SIZE};
+    if ((range->start_len > 0 &&
+         key_order(key.key, UUID_SIZE, range->start, range->start_len) < 0) ||
+        (range->end_len > 0 && key_order(key.key, UUID_SIZE, range->end, range->end_len) >= 0))
+        return;
+
+    const int started = kho_stat(connection->client, listing->args->words[0], &key, 1,
+                                 connection->deadline_ms, stray_cb, listing, NULL);
+    listing->status = connection_await(connection, started, &listing->page);
+}
+
+/* If the group is named by a UUID, also lists the group of its 16 bytes, or else their stray key
+ * (key_form.h), as an erasure would. */
 static void list_binary_group(struct listing *listing, struct connection *connection)
 {
     const struct kho_collection_info *collection =
         connection_collection(connection, listing->args->words[0]);
+    const struct kho_item text = listing->group;
     if (listing->status != 0 || listing->records_left == 0 || !listing->keys.uuids ||
-        collection == NULL ||
-        !key_binary_form(listing->group.key, listing->group.key_len, collection->separator,
-                         listing->uuid))
+        collection == NULL)
         return;
 
-    listing->group = (struct kho_item){.key = listing->uuid, .key_len = sizeof listing->uuid};
-    listing->cursor = (struct kho_cursor){0};
-    listing->range.after = NULL;
-    listing->range.after_len = 0;
-    listing->ended = false;
-    list_records(listing, connection);
+    if (key_stray_form(text.key, text.key_len, collection->separator, listing->uuid)) {
+        list_stray(listing, connection);
+    } else if (key_binary_form(text.key, text.key_len, collection->separator, listing->uuid)) {
+        listing->group = (struct kho_item){.key = listing->uuid, .key_len = sizeof listing->uuid};
+        listing->cursor = (struct kho_cursor){0};
+        listing->range.after = NULL;
+        listing->range.after_len = 0;
+        listing->ended = false;
+        list_records(listing, connection);
+    }
 }
 
 static void listing_fini(struct listing *listing)

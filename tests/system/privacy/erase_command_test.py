@@ -274,6 +274,12 @@ def test_the_group_of_a_uuid_has_the_record_whose_bytes_contain_the_separator(ma
     for key in uuid, uuid + "/tax", "A/name":
         main.kho("put", "citizens", key, "good")
 
+    say("a listing")
+    listing = "ls", "citizens", "--group", uuid, "--keys", *service(main, "registry", "group")
+    assert main.kho(*listing).out.decode().split() == [uuid + "/tax", uuid]
+    assert main.kho(*listing, "--end", "A").out.decode().split() == [uuid + "/tax"]
+    assert main.kho(*listing, "--start", "B").out == main.kho(*listing[:3], uuid[:-1] + "1").out == b""
+
     say("a search of the audit archive")
     main.kho("cert", "issue", "auditor", "inspector", "--ca", "pki")
     auditor = "--certs", "pki/auditor/inspector"
