@@ -5,6 +5,7 @@
     dest: /var/cache/kho/{{ item }}.deb
     mode: "644"
   loop: "{{ packages }}"
+  changed_when: false # The installation reports a change, unless it is refused.
 
 - name: Unpack the new node
   shell: rm -rf /var/cache/kho/new && dpkg-deb --extract /var/cache/kho/kho-node.deb /var/cache/kho/new
