@@ -101,10 +101,10 @@ def multiply(directory, chain, first_ms):
 
 def costs_of(cluster, chain):
     """Returns the opened files, the comparisons, the syncs and the peak memory in KiB of each command."""
-    def measure(name, *words):
+    def measure(name, *words, expect=0):
         began, cpu_s = time.monotonic(), sum(os.times()[2:4])
         result = run(KHO, *words, "--cluster", cluster.cluster,
-                     environment=preloaded(path("counter.so")), within=300)
+                     environment=preloaded(path("counter.so")), within=300, expect=expect)
         with open(path("counts"), encoding="ascii") as file:
             costs[name] = json.load(file)
         say("%s, %d points: %s in %.1f s, with %.1f s of CPU" % (
@@ -126,7 +126,9 @@ def costs_of(cluster, chain):
     measure("restore", "restore", directory, "records", "--as", "all%d" % chain)
     check_restored("all%d" % chain, count)
     at = datetime.datetime.fromtimestamp((first_ms + (count - 9) * STEP_MS) / 1000, datetime.timezone.utc)
-    measure("restore by time", "restore", directory, "records", "--as", "at%d" % chain, "--at", at.isoformat())
+    # The copied points have no cursors, so nothing shows that they have all deletions before a time.
+    assert "so those records return" in measure(
+        "restore by time", "restore", directory, "records", "--as", "at%d" % chain, "--at", at.isoformat(), expect=8)
     check_restored("at%d" % chain, count - 9)
     assert measure("prune", "backup", "prune", directory, "--retention", "1d").count("removed") == count - chain
     return costs

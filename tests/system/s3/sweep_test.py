@@ -203,5 +203,5 @@ def test_objects_and_records_never_replace_each_other(clusters):
     cluster.kho("collection", "drop", "notes", "--yes")
     cluster.kho("collection", "create", "notes", "--objects")
     refused(cluster.kho("restore", backup[0], "notes", "--take-over", "--yes", "--json", expect=None), "EMEDIUMTYPE")
-    cluster.kho("restore", backup[0], "notes", "--as", "old", "--yes")
+    cluster.kho("restore", backup[0], "notes", "--point", "1", "--as", "old", "--yes")
     assert not collections(cluster)["old"]["objects"] and cluster.kho("get", "old", "key").out == b"value"

@@ -437,7 +437,8 @@ def test_purged_deletions_return_if_a_point_has_them(clusters, new_chain):
     wait_for("the purge", lambda: office.kho("repair", "--json").json()["tombstones_purged"])
     assert "back it up first" in office.kho(*office.words(), "--plan", expect=None).text
     office.back_up()
-    plan = office.kho("restore", "backups", "people", "--at", office.until, "--take-over", "--plan", *KEY_FILE)
+    plan = office.kho("restore", "backups", "people", "--at", office.until, "--take-over", "--plan", *KEY_FILE,
+                      expect=0 if new_chain else PARTIAL)
     assert ("so those records return" in plan.text) != new_chain
     if new_chain:
         assert office.undo() == {"saved": "undeleted", "unsaved": "undeleted"}
