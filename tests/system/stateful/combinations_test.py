@@ -399,6 +399,9 @@ SLIPS = {
     "two sites that create one name share its erasures":
         "create cars; mirror; create people; erase people 1; back_up; failover partly; create people; erase people 2;"
         "restore backups people 1 people; undrop people people; mirror",
+    "an erasure reaches the restored copy of a copy whose original another site has created under its name":
+        "create cars; mirror; create people; create_copy old people; erase people 1/b; back_up; failover partly; create people;"
+        "restore backups old 1 old refused; restore backups old 1 new; erase people 2; back_up; restore backups old 1 orders",
     "an erasure reaches the restored copy of a collection that another site has created under its name":
         "create cars; mirror; create people; erase people 1; back_up; failover partly; create people;"
         "restore backups people 1 new; restore backups people 1 new; erase people 2; restore backups people 1 people",

@@ -260,7 +260,11 @@ static int check_successor(const struct restore_plan *plan, const struct restore
     if (item->action != RESTORE_COPY || plan->options->accept_erasures)
         return 0;
 
+    /* A copy that leaves its family follows its original. */
     const struct sighting *later = timeline_doubtful_successor(timeline, point->dataset);
+    if (later == NULL && !family_akin(item->settings.dataset, point->dataset))
+        later = timeline_doubtful_successor(
+            timeline, lost_erasures_root_of(&plan->inventory, point->dataset));
     if (later == NULL)
         return 0;
 
@@ -408,9 +412,9 @@ int erasures_plan_lost(struct restore_plan *plan, struct ops_error *error)
 
         /* The same holds for a copy that joins a namesake without points. */
         const uint64_t root = ledger_root_of(&plan->inventory.heads[0].policy, dataset);
-        if (item->action == RESTORE_COPY && root != dataset && family_is_root(saved) &&
-            !family_akin(saved, dataset) && inventory_latest(&plan->inventory, root) == NULL)
-            item->lost.predecessor = saved;
+        if (item->action == RESTORE_COPY && root != dataset && !family_akin(saved, dataset) &&
+            inventory_latest(&plan->inventory, root) == NULL)
+            item->lost.predecessor = lost_erasures_root_of(&plan->inventory, saved);
 
         /* The first question is whether the two collections are of the same people. */
         rc = check_successor(plan, item, error);

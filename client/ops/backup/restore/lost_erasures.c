@@ -14,8 +14,7 @@
 #include "client/ops/erasure/ledger_view.h"
 #include "client/ops/policy/document.h"
 
-/* Returns the root of the data set's family, as far as the backup or the target shows it. */
-static uint64_t root_of(const struct inventory *inventory, uint64_t dataset)
+uint64_t lost_erasures_root_of(const struct inventory *inventory, uint64_t dataset)
 {
     uint64_t root = family_default_root(dataset);
     for (size_t h = 0; h < inventory->head_count && root == family_default_root(dataset); h++)
@@ -111,7 +110,7 @@ int lost_erasures_find(struct lost_erasures *lost, const struct inventory *inven
 {
     /* An original that comes alone brings its whole ledger anyway. */
     const struct kho_policy *target = &inventory->heads[0].policy;
-    const uint64_t root = root_of(inventory, dataset);
+    const uint64_t root = lost_erasures_root_of(inventory, dataset);
     if (restored == root && lost->namesake == 0 && !has_relative(target, root))
         return 0;
 

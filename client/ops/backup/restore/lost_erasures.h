@@ -1,7 +1,7 @@
 /* lost_erasures.h: gives a restore's target the erasures of a family that only the backup has, as
  * after a failover (R14.20). They apply to the whole family, whatever part of it is restored.
  *
- * Both functions return 0, or an error of the catalog or the cluster. */
+ * A function that can fail returns 0, or an error of the catalog or the cluster. */
 #ifndef KHO_CLIENT_OPS_BACKUP_RESTORE_LOST_ERASURES_H
 #define KHO_CLIENT_OPS_BACKUP_RESTORE_LOST_ERASURES_H
 
@@ -23,6 +23,8 @@ struct lost_erasures {
     size_t named_count;
 };
 
+/* Returns the root of the data set's family, as far as the backup or the target shows it. */
+uint64_t lost_erasures_root_of(const struct inventory *inventory, uint64_t dataset);
 /* Finds the entries of the data set's family, and lists the target's relatives if there are any.
  * Unless `keeps_newer` is set, it adds entries that suppress the newer records too. `restored` is
  * the data set that the restore fills, or 0. */

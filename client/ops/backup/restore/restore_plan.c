@@ -790,19 +790,62 @@ static int check_namesake(const struct restore_plan *plan, struct ops_error *err
     return OPS_EUSAGE;
 }
 
+/* Returns the name that the target has given to an original, and that the backup knows as that of
+ * the original of `copy`, whose data set it stores. Returns NULL if there is no such name. */
+static const char *name_of_original(const struct restore_plan *plan, uint64_t copy,
+                                    uint64_t *ret_original)
+{
+    const struct kho_policy *target = &target_head(plan)->policy;
+    for (size_t h = 1; h < plan->inventory.head_count; h++) {
+        const struct policy_source *source = plan->inventory.heads[h].source;
+        struct kho_map saved;
+        if (source == NULL || kho_map_decode(source->bytes, source->len, &saved) != 0)
+            continue;
+
+        for (size_t i = 0; i < target->collection_count; i++) {
+            const struct kho_collection_info *one = &target->collections[i];
+            const struct name_row row = kho_map_name(&saved, one->name).row;
+            if (row.role == NAME_OWN && family_is_root(row.dataset) &&
+                family_has_original(copy, row.dataset)) {
+                *ret_original = row.dataset;
+                return one->name;
+            }
+        }
+    }
+    return NULL;
+}
+
 /* Returns the data set in whose family a restore under another name makes its copy. If the target
- * has a namesake of the saved collection, erasures begin there, and must reach the copy. */
+ * has a namesake of the saved collection, or of its original, erasures begin there, and must reach
+ * the copy. */
 static uint64_t original_of_copy(const struct restore_plan *plan)
 {
-    const struct kho_map map = policy_map(plan->remote.connection);
-    const char *name = plan->options->collection;
+    const struct inventory *inventory = &plan->inventory;
     const uint64_t dataset = dataset_meant(plan);
-    const uint64_t named = kho_map_name(&map, name).row.dataset;
+    uint64_t root = lost_erasures_root_of(inventory, dataset);
+
+    /* A copy that another cluster has restored has got its family then. */
+    const struct sighting *own = timeline_last_of(&inventory->timeline, dataset);
+    const struct sighting *original = timeline_last_of(&inventory->timeline, root);
+    if (own != NULL && original != NULL &&
+        memcmp(own->collection.cluster, original->collection.cluster,
+               sizeof own->collection.cluster) != 0)
+        return dataset;
 
     /* Once the backup has both, its timeline decides whether one continues the other. */
-    const bool joins = kho_map_judge_name(&map, name, dataset, NAME_ARRIVES) == NAME_NAMESAKE &&
-                       inventory_latest(&plan->inventory, named) == NULL &&
-                       may_arrive(plan, name, dataset);
+    const uint64_t successor = timeline_last_successor(&inventory->timeline, root);
+    if (root != dataset && !family_akin(successor, dataset))
+        return inventory_current(inventory, successor);
+
+    const char *name = family_is_root(dataset) ? plan->options->collection
+                                               : name_of_original(plan, dataset, &root);
+    if (name == NULL)
+        return dataset;
+
+    const struct kho_map map = policy_map(plan->remote.connection);
+    const uint64_t named = kho_map_name(&map, name).row.dataset;
+    const bool joins = kho_map_judge_name(&map, name, root, NAME_ARRIVES) == NAME_NAMESAKE &&
+                       inventory_latest(inventory, named) == NULL && may_arrive(plan, name, root);
     return joins ? named : dataset;
 }
 
@@ -1003,6 +1046,15 @@ static int plan_collection(struct restore_plan *plan, struct ops_error *error)
     bool is_renamed = current != NULL && strcmp(current->name, options->collection) != 0;
     bool has_present_name = is_renamed && strcmp(current->name, options->name) == 0;
     bool is_copy = strcmp(options->name, options->collection) != 0 && !has_present_name;
+    if (!is_copy && !family_is_root(dataset) &&
+        policy_member(&target_head(plan)->policy, dataset) == NULL &&
+        original_of_copy(plan) != dataset)
+        return ops_fail(error, OPS_EUSAGE,
+                        "nothing was restored, because %s is a copy, and this cluster has created "
+                        "another collection under its original's name, whose erasures would miss "
+                        "it; give a new name with --as, or restore the original first",
+                        options->name);
+
     int rc = 0;
     remote_staging_name(options->name, item->filled);
     if (existing != NULL)
