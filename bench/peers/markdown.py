@@ -13,7 +13,7 @@ BEGIN = "<!-- bench/compare --update-docs writes the text from here to the next 
 END = "<!-- End of the results of bench/compare. -->\n"
 
 # README.md shows these cases, and any other that kho loses, except the one in which only the peer packs its events.
-SHOWN = ("put.single", "get", "append.packed")
+SHOWN = ("put.relay", "get.relay", "put.single", "get", "append.packed")
 UNEQUAL = "append"
 
 
