@@ -132,11 +132,13 @@ void story_init(void)
 
 /* --- Splitting files -------------------------------------------------------------------------- */
 
-/* Counts a record. The files are well formed, so the only allowed error is -ENOMEM. */
+/* Counts a record. The files are well formed, so the only allowed error is a lack of memory. If a
+ * header cannot be kept, that must end the file. */
 static void reported(const struct splitter *s, int rc, int *records)
 {
     *records += rc == 1;
-    if (rc < 0 && rc != -ENOMEM)
+    const bool lacks_header = s->refused && strstr(s->message, "memory for the header") != NULL;
+    if (rc < 0 && rc != -ENOMEM && !lacks_header)
         failure_violation("a valid record was rejected: %.300s", s->message);
 }
 
