@@ -69,6 +69,8 @@ class Slips:
             if not name.startswith("kho.") or name.startswith(("kho.hold.", "kho.trash.")):
                 records = cluster.records(name)
                 peoples = {self.authors[value] for value in records.values()}
+                if not records and (cluster, id_) in self.oracle.holds:  # A hold lacks MARK, so its release lets it be emptied.
+                    peoples = {self.oracle.seen[cluster][id_].people}
                 check(len(peoples) == 1, "'%s' is about one people, but has %s" % (name, records))
                 seen[id_] = Seen(name, peoples.pop(), records)
         return seen
