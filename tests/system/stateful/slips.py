@@ -138,6 +138,8 @@ class Slips:
         is_doubtful = "is of a collection that was lost" in self.advice
         if not options or "restore an earlier point" in self.advice or is_doubtful and not self.namesakes:
             return code
+        if "to keep a new registration" in self.advice:  # Only a write can have given the copy that record.
+            return code
         if options[0] == "--accept-erasures" and not is_doubtful and not all(is_erased for _, _, is_erased in self.missed()):
             options = options[1:] or options
         if options[0] == "--accept-erased" and not self.repeat_erasures():
