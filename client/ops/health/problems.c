@@ -252,6 +252,9 @@ static void add_condition(struct snapshot *snapshot, const struct snapshot_node 
     if (condition->finding == FINDING_disk_full) {
         finding_advise(snapshot, problem,
                        file_system_has_room(node) ? REMEDY_disk_exhausted : REMEDY_disk_full, NULL);
+    } else if (condition->finding == FINDING_audit_full) {
+        const bool lacks_space = node->stats[STAT_disk_full] != 0 && !file_system_has_room(node);
+        finding_advise(snapshot, problem, lacks_space ? REMEDY_disk_full : REMEDY_audit_full, NULL);
     } else if (condition->finding == FINDING_disk_low ||
                condition->finding == FINDING_memory_full) {
         oversized_advise(snapshot, problem, condition->finding == FINDING_memory_full);

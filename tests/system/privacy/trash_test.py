@@ -3,6 +3,7 @@ with its grants, but without what was withdrawn or erased meanwhile."""
 
 import os
 import pathlib
+import re
 
 import pytest
 
@@ -176,8 +177,14 @@ def test_the_trash_works_on_a_full_disk(clusters):
     cluster = clusters.of([clusters.member(name, data=os.path.join(directory, name)) for name in "abc"])
     cluster.kho("put", "records", "lan", "old")
     fill_disk(directory)
-    wait_for("the remedy", lambda: "disk full" in cluster.kho(*STATUS, expect=None).text)
-    assert "kho trash empty" in cluster.kho(*STATUS, expect=None).text
+
+    def status_after_a_get():
+        cluster.kho("get", "records", "lan", "--deadline", "1s", expect=None)
+        return " ".join(cluster.kho(*STATUS, expect=None).text.split())
+
+    # The audit logs soon lack space too, which must not hide the remedy.
+    wait_for("both problems", lambda: re.search("audit full.*disk full", status_after_a_get()))
+    assert "kho trash empty" in status_after_a_get()
     drop(cluster)
     cluster.kho("collection", "undrop", "records")
     drop(cluster)
