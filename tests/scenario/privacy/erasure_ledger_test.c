@@ -257,6 +257,31 @@ static void an_entry_from_the_future_is_refused(void **state)
     end();
 }
 
+/* One replica has stored the entry before the clocks are set back. */
+static void a_repair_settles_an_entry_that_now_lies_in_the_future(void **state)
+{
+    struct call_result call = {0};
+    struct kho_repair_result repaired;
+    (void)state;
+    begin();
+    const struct kho_item entry = entry_in(44000);
+    assert_int_equal(submit_records(&call, service, CLIENT_PUT, ledger_name(), &entry, 1, 1000), 0);
+    run_to_state(s, &service->client->calls, KEY_OP_PROPOSING);
+    reach(s, 1, N0);
+    for (unsigned node = 1; node < 3; node++) {
+        node_kill(&s->nodes[node]);
+        story_start(s, node);
+    }
+    expect_result(result_of(s, 1, &call), KHO_EINDOUBT, KHO_IN_DOUBT);
+
+    for (unsigned node = 0; node < 3; node++)
+        s->nodes[node].skew_ms = -600000;
+    vnet_heal(s->cluster->net);
+    story_run_ms(s, 1000);
+    assert_int_equal(story_repair(s, &repaired), 0);
+    end();
+}
+
 /* One replica stores an entry, the others refuse it after a restart, and the next ballot gets no
  * quorum. */
 static void an_entry_stays_in_doubt_until_it_is_put_again(void **state)
@@ -739,6 +764,7 @@ int main(void)
         cmocka_unit_test(adding_needs_erase_and_reading_needs_list),
         cmocka_unit_test(nobody_removes_or_weakens_an_entry),
         cmocka_unit_test(an_entry_from_the_future_is_refused),
+        cmocka_unit_test(a_repair_settles_an_entry_that_now_lies_in_the_future),
         cmocka_unit_test(an_entry_stays_in_doubt_until_it_is_put_again),
         cmocka_unit_test(a_service_cannot_invent_a_separator),
         cmocka_unit_test(an_erasure_works_when_the_disks_are_at_their_reserve),
