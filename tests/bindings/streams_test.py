@@ -480,8 +480,13 @@ def test_asyncio_reads_nothing_after_a_cancelled_read(site, size):
         async with await client.open_object("scans", "1/a") as file:
             await file.read(1)
             file._shortcuts = _async_objects._SHORTCUTS_MAX
+
+            # If the thread were done before the task awaits it, the read would return at once.
+            submit, is_awaited = client._threads._submit, threading.Event()
+            client._threads._submit = lambda call: submit(lambda: is_awaited.wait() and call())
             read = asyncio.create_task(file.read(10))
             await asyncio.sleep(0)
+            is_awaited.set()
             futures.wait(client._threads._jobs.copy())
             read.cancel()
             with pytest.raises(asyncio.CancelledError):

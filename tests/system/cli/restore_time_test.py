@@ -85,6 +85,7 @@ def test_the_keys_that_are_dated_just_after_the_time_are_named(old):
 
     say("the advised time has those writes")
     wait_for("that time", lambda: time.time() > datetime.datetime.fromisoformat(later).timestamp())
+    moment()
     old.back_up()
     assert undated("--as", "copy", "--at", later, expect=0) == ([], [])
     check_equal(records(old, "copy"), records(old, "people"), "the copy is complete")
