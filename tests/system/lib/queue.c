@@ -232,11 +232,12 @@ static void story_cancel(struct kho_blocking *client, struct kho_options *option
 
 /* --- Increments stay exact while the host relay is killed ------------------------------------- */
 
-enum { KILLS = 12, INCREMENTS_PER_KILL = 30 };
+enum { KILLS = 12, INCREMENTS_PER_KILL = 4 /* of each thread */ };
 
 static struct {
     struct kho_blocking *client;
     atomic_uint_fast64_t last_key, total;
+    atomic_uint since_kill[WRITERS];
     atomic_bool stop;
 } increments;
 
@@ -260,6 +261,7 @@ static void *incrementer_main(void *arg)
             item.version = done.records->version;
             counter++;
             increments.total++;
+            increments.since_kill[key - 1]++;
         }
         kho_completions_release(&done, 1);
     }
@@ -271,6 +273,16 @@ static void *incrementer_main(void *arg)
     return NULL;
 }
 
+/* Waits for every thread, because a call that outlives four relays rightly stays in doubt. */
+static void increments_await(void)
+{
+    for (int i = 0; i < WRITERS; i++)
+        increments.since_kill[i] = 0;
+    for (int i = 0; i < WRITERS; i++)
+        while (increments.since_kill[i] < INCREMENTS_PER_KILL)
+            usleep(1000);
+}
+
 static void story_increment(struct kho_blocking *client)
 {
     pthread_t threads[WRITERS];
@@ -280,8 +292,7 @@ static void story_increment(struct kho_blocking *client)
 
     for (int i = 0; i < KILLS; i++) {
         struct kho_completion done;
-        for (uint64_t goal = increments.total + INCREMENTS_PER_KILL; increments.total < goal;)
-            usleep(1000);
+        increments_await();
         CHECK(kho_blocking_call(client, &(struct kho_request){.operation = KHO_OP_COUNTERS},
                                 &done) == 0);
         const struct kho_counter *pid = &done.counters[done.count - 2];
