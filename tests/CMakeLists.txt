@@ -57,6 +57,9 @@ endfunction()
 # longer, and only ends a test that is blocked.
 find_program(KHO_PRLIMIT prlimit REQUIRED)
 function(kho_cpu_limited_test name labels cpu_seconds target)
+  if(KHO_COVERAGE) # That build is not optimised.
+    math(EXPR cpu_seconds "${cpu_seconds} * 5")
+  endif()
   add_test(NAME ${name} COMMAND ${KHO_PRLIMIT} --cpu=${cpu_seconds}: $<TARGET_FILE:${target}> ${ARGN})
   math(EXPR elapsed_seconds "${cpu_seconds} + 30 * 60")
   set_tests_properties(${name} PROPERTIES LABELS "${labels}" TIMEOUT ${elapsed_seconds})

@@ -46,6 +46,15 @@ static const struct wording item_wordings[] = {
                            "it had replaced another collection, and had not been backed up since; "
                            "to get the records of the replaced one, name it",
                            OPS_EUNHEALTHY},
+    [RESTORE_STRANDED] = {"taken",
+                          "its original's name belongs to another collection, whose erasures would "
+                          "miss this copy; name it and add --as, or restore the original first",
+                          OPS_EUNHEALTHY},
+    [RESTORE_IGNORED] = {"taken",
+                         "its collection's name belongs to another collection, whose erasures "
+                         "would ignore this hold; unless a restore of the saved collection brings "
+                         "the hold, add it again",
+                         OPS_EUNHEALTHY},
     [RESTORE_TAKEN] = {
         "taken", "its name belongs to another collection; name it, and add --take-over or --as",
         OPS_EUNHEALTHY}};

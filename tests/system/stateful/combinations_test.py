@@ -378,6 +378,7 @@ def test_an_erasure_reaches_both_collections_after_two_renames_instead_of_a_take
         "erase old 1; drop old; erase people 2"))
 
 
+LOST = "create cars; mirror; create people; create_copy old people; erase people 1/b;"  # A failover loses both collections.
 SLIPS = {
     "a take-over of the wrong name is refused, although the erased keys were stored again":
         "create people; create cars; erase people 1; rename cars people refused; write people 1/a; write people 1/b;"
@@ -400,8 +401,27 @@ SLIPS = {
         "create cars; mirror; create people; erase people 1; back_up; failover partly; create people; erase people 2;"
         "restore backups people 1 people; undrop people people; mirror",
     "an erasure reaches the restored copy of a copy whose original another site has created under its name":
-        "create cars; mirror; create people; create_copy old people; erase people 1/b; back_up; failover partly; create people;"
-        "restore backups old 1 old refused; restore backups old 1 new; erase people 2; back_up; restore backups old 1 orders",
+        LOST + "back_up; failover partly; create people; restore backups old 1 old refused; restore backups old 1 new; erase people 2;"
+        "back_up; restore backups old 1 orders",
+    "a copy is not restored outside the family of a dropped namesake":
+        LOST + "back_up; failover partly; create people; drop people; restore backups old 1 old refused; restore backups old 1 new;"
+        "undrop people people; erase people 2",
+    "a whole restore leaves out the copy of a namesake":
+        LOST + "back_up; failover partly; create people; restore_all backups partly; restore backups old 1 old refused;"
+        "restore_all backups partly; restore backups old 1 new; erase people 2",
+    "a whole restore leaves out that copy although its original is gone":
+        LOST + "purge people; back_up; failover partly; create people; restore_all backups partly; erase people 2",
+    "a whole restore brings a copy with an original that joins a dropped namesake":
+        LOST + "back_up; failover partly; create people; drop people; restore_all backups; erase people 2",
+    "a hold and a copy come once their original has replaced its namesake":
+        LOST + "hold people 1/a; back_up; failover partly; create people; restore_all backups partly; restore backups people 1 people;"
+        "restore_all backups; erase people 1/a refused; erase people 2",
+    "a new cluster gets no copy or hold that the erasures of a namesake would ignore":
+        LOST + "hold people 1/a; back_up; failover partly; create people; back_up; disaster backups partly; erase people 1/a;"
+        "restore backups old 1 new; erase people 2",
+    "a restore into a namesake names the holds that it cannot bring":
+        "create cars; mirror; create people; hold people 1/a; back_up; failover partly; create people; back_up; disaster backups partly;"
+        "restore backups people 1 people partly; hold people 1/a; erase people 1/a refused",
     "an erasure reaches the restored copy of a collection that another site has created under its name":
         "create cars; mirror; create people; erase people 1; back_up; failover partly; create people;"
         "restore backups people 1 new; restore backups people 1 new; erase people 2; restore backups people 1 people",

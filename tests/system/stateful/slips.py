@@ -23,7 +23,7 @@ NAMES, MARK = ("people", "cars", "orders", "old", "new"), "3"
 OLD_STEPS = 6  # A random sequence that begins on the last release takes this many steps before the upgrade.
 REFUSALS = 1, 2, 3, 4, 6, 7, 10  # exit codes
 SLIP_KINDS = ("write", "erase", "hold", "release", "export", "load", "create", "create_copy", "rename", "drop", "purge", "undrop",
-              "back_up", "copy_directory", "restore", "distrust", "disaster", "mirror", "failover")
+              "back_up", "copy_directory", "restore", "restore_all", "distrust", "disaster", "mirror", "failover")
 TRIED = set()  # the sequences after which the officer has erased everybody
 
 
@@ -256,6 +256,16 @@ class Slips:
             self.check_copy(self.main, new, point)
         return code
 
+    def restore_all(self, directory):
+        """Restores the whole directory in the main site, which may have some of its names."""
+        before = self.in_use().keys()
+        code = self.advised("restore", directory, *self.key, "--yes")
+        if code in (0, PARTIAL):
+            self.main.read_map()
+            self.tell(directory, self.main, {point.people for (name, _), point in self.points[directory].items()
+                                             if name in self.main.names.keys() - before})
+        return code
+
     def distrust(self, name, number):
         """The admin suspects a theft, restores a point without the later erasures, and ends the quarantine."""
         point, (step, trusted) = self.points["backups"][name, number], self.saved[name, number]
@@ -356,6 +366,7 @@ class Slips:
             "copy_directory": (2, [()] * (is_saved and not self.points["outdated"])),
             "restore": (6, [(directory, name, number, new) for directory, points in self.points.items()
                             for (name, number), point in points.items() for new in names(name, point.people)]),
+            "restore_all": (2, [(directory,) for directory, points in self.points.items() if points]),
             "distrust": (1.5, [(name, number) for (name, number), point in self.points["backups"].items() if not self.old and
                                any(erasure.people == point.people for erasure in self.oracle.erasures)]),
             "disaster": (1, [(directory,) for directory, points in self.points.items() if points]),

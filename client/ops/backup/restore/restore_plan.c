@@ -20,6 +20,7 @@
 #include "client/ops/backup/create/recovery_point.h"
 #include "client/ops/backup/restore/distrust.h"
 #include "client/ops/backup/restore/erasures.h"
+#include "client/ops/backup/restore/namesake.h"
 #include "client/ops/backup/restore/repetition.h"
 #include "client/ops/backup/restore/restore_mirror.h"
 #include "client/ops/backup/restore/restore_room.h"
@@ -307,41 +308,6 @@ static void want_grants(struct restore_plan *plan, const struct restore_item *it
                  item->name, dropped.name);
 }
 
-/* Returns true if the target has no record, tombstone or entry of the data set's family. */
-static bool is_unused(const struct restore_plan *plan, uint64_t dataset)
-{
-    const struct kho_policy *target = &target_head(plan)->policy;
-    struct collection_size size = {.records = 0};
-    for (size_t i = 0; i < target->collection_count && size.records == 0 && !size.partial; i++)
-        if (family_akin(target->collections[i].dataset, dataset))
-            size = collection_measure(plan->remote.connection, target->collections[i].name);
-    return size.records == 0 && !size.partial;
-}
-
-/* Returns true if a data set may arrive in the target under the name that it has in the backup. If
- * it has ever been renamed, or if the target cannot verify the backup's policy, as with another CA,
- * it joins only an unused namesake, such as one that a policy has created. */
-static bool may_arrive(const struct restore_plan *plan, const char *name, uint64_t dataset)
-{
-    const struct kho_map target = policy_map(plan->remote.connection);
-    const enum name_verdict verdict =
-        kho_map_judge_name(&target, name, dataset, NAME_ARRIVES | NAME_PLANNED);
-    if (verdict != NAME_NAMESAKE)
-        return verdict != NAME_REFUSED;
-
-    bool was_renamed = kho_map_has_role(&target, dataset, NAME_FORMER);
-    for (size_t h = 1; !was_renamed && h < plan->inventory.head_count; h++) {
-        const struct policy_source *source = plan->inventory.heads[h].source;
-        struct kho_map saved;
-        was_renamed = source != NULL && kho_map_decode(source->bytes, source->len, &saved) == 0 &&
-                      kho_map_has_role(&saved, dataset, NAME_FORMER);
-    }
-
-    const bool is_foreign =
-        plan->inventory.signed_by == NULL && rules_counts(&target).level != KHO_SECURITY_OFF;
-    return !(was_renamed || is_foreign) || is_unused(plan, kho_map_name(&target, name).row.dataset);
-}
-
 /* Returns true if the target has released the hold. Its trash may have been emptied since. */
 static bool is_released(const struct restore_plan *plan, const char *hold)
 {
@@ -349,6 +315,18 @@ static bool is_released(const struct restore_plan *plan, const char *hold)
     struct kho_map_collection entry;
     return kho_map_name(&map, hold).row.role == NAME_RELEASED ||
            trash_find(plan->remote.connection, hold, &entry);
+}
+
+/* Returns true if an item creates the root of the data set's family. */
+static bool brings_original(const struct restore_plan *plan, uint64_t dataset)
+{
+    for (size_t i = 0; i < plan->item_count; i++) {
+        const struct kho_collection_info *one = &plan->items[i].settings;
+        if (one->kind == KHO_COLLECTION_ORDINARY && restore_creates(&plan->items[i]) &&
+            family_is_root(one->dataset) && family_same(one->dataset, dataset))
+            return true;
+    }
+    return false;
 }
 
 /* Plans a collection or a hold of a policy in the backup, under its own name. */
@@ -380,8 +358,14 @@ static int plan_listed(struct restore_plan *plan, const struct inventory_head *h
         item->action = is_hold ? RESTORE_EXISTS : RESTORE_TAKEN;
         return 0;
     }
-    if (!is_hold && !may_arrive(plan, listed->name, item->settings.dataset)) {
+    if (!is_hold && !namesake_may_arrive(plan, listed->name, item->settings.dataset)) {
         item->action = RESTORE_TAKEN;
+        return 0;
+    }
+    if ((is_hold || !family_is_root(item->settings.dataset)) &&
+        !brings_original(plan, item->settings.dataset) &&
+        namesake_strands(plan, item->settings.dataset)) {
+        item->action = is_hold ? RESTORE_IGNORED : RESTORE_STRANDED;
         return 0;
     }
 
@@ -790,65 +774,6 @@ static int check_namesake(const struct restore_plan *plan, struct ops_error *err
     return OPS_EUSAGE;
 }
 
-/* Returns the name that the target has given to an original, and that the backup knows as that of
- * the original of `copy`, whose data set it stores. Returns NULL if there is no such name. */
-static const char *name_of_original(const struct restore_plan *plan, uint64_t copy,
-                                    uint64_t *ret_original)
-{
-    const struct kho_policy *target = &target_head(plan)->policy;
-    for (size_t h = 1; h < plan->inventory.head_count; h++) {
-        const struct policy_source *source = plan->inventory.heads[h].source;
-        struct kho_map saved;
-        if (source == NULL || kho_map_decode(source->bytes, source->len, &saved) != 0)
-            continue;
-
-        for (size_t i = 0; i < target->collection_count; i++) {
-            const struct kho_collection_info *one = &target->collections[i];
-            const struct name_row row = kho_map_name(&saved, one->name).row;
-            if (row.role == NAME_OWN && family_is_root(row.dataset) &&
-                family_has_original(copy, row.dataset)) {
-                *ret_original = row.dataset;
-                return one->name;
-            }
-        }
-    }
-    return NULL;
-}
-
-/* Returns the data set in whose family a restore under another name makes its copy. If the target
- * has a namesake of the saved collection, or of its original, erasures begin there, and must reach
- * the copy. */
-static uint64_t original_of_copy(const struct restore_plan *plan)
-{
-    const struct inventory *inventory = &plan->inventory;
-    const uint64_t dataset = dataset_meant(plan);
-    uint64_t root = lost_erasures_root_of(inventory, dataset);
-
-    /* A copy that another cluster has restored has got its family then. */
-    const struct sighting *own = timeline_last_of(&inventory->timeline, dataset);
-    const struct sighting *original = timeline_last_of(&inventory->timeline, root);
-    if (own != NULL && original != NULL &&
-        memcmp(own->collection.cluster, original->collection.cluster,
-               sizeof own->collection.cluster) != 0)
-        return dataset;
-
-    /* Once the backup has both, its timeline decides whether one continues the other. */
-    const uint64_t successor = timeline_last_successor(&inventory->timeline, root);
-    if (root != dataset && !family_akin(successor, dataset))
-        return inventory_current(inventory, successor);
-
-    const char *name = family_is_root(dataset) ? plan->options->collection
-                                               : name_of_original(plan, dataset, &root);
-    if (name == NULL)
-        return dataset;
-
-    const struct kho_map map = policy_map(plan->remote.connection);
-    const uint64_t named = kho_map_name(&map, name).row.dataset;
-    const bool joins = kho_map_judge_name(&map, name, root, NAME_ARRIVES) == NAME_NAMESAKE &&
-                       inventory_latest(inventory, named) == NULL && may_arrive(plan, name, root);
-    return joins ? named : dataset;
-}
-
 /* Fails if the name is of another family, or if the collection has been renamed since the point. */
 static int check_family(const struct restore_plan *plan, struct ops_error *error)
 {
@@ -870,13 +795,13 @@ static int check_family(const struct restore_plan *plan, struct ops_error *error
         return ops_fail(error, -EXFULL, "nothing was restored, because %s", ops_strerror(-EXFULL));
 
     if (!keeps_name) {
-        const uint64_t original = original_of_copy(plan); /* it may replace the client's map */
+        const uint64_t original = namesake_original(plan, options->collection, dataset);
         const struct kho_map map = policy_map(connection);
         return kho_map_judge_name(&map, options->name, original, 0) != NAME_REFUSED
                    ? 0
                    : names_refuse(connection, options->name, options->collection, error);
     }
-    if (may_arrive(plan, options->name, dataset))
+    if (namesake_may_arrive(plan, options->name, dataset))
         return 0;
 
     return ops_fail(error, OPS_EUSAGE,
@@ -1046,9 +971,7 @@ static int plan_collection(struct restore_plan *plan, struct ops_error *error)
     bool is_renamed = current != NULL && strcmp(current->name, options->collection) != 0;
     bool has_present_name = is_renamed && strcmp(current->name, options->name) == 0;
     bool is_copy = strcmp(options->name, options->collection) != 0 && !has_present_name;
-    if (!is_copy && !family_is_root(dataset) &&
-        policy_member(&target_head(plan)->policy, dataset) == NULL &&
-        original_of_copy(plan) != dataset)
+    if (!is_copy && !family_is_root(dataset) && namesake_strands(plan, dataset))
         return ops_fail(error, OPS_EUSAGE,
                         "nothing was restored, because %s is a copy, and this cluster has created "
                         "another collection under its original's name, whose erasures would miss "
@@ -1072,7 +995,8 @@ static int plan_collection(struct restore_plan *plan, struct ops_error *error)
     }
 
     /* A copy stays in its original's family, and continues the data set of its name if it can. */
-    const uint64_t original = is_copy ? original_of_copy(plan) : dataset;
+    const uint64_t original =
+        is_copy ? namesake_original(plan, options->collection, dataset) : dataset;
     const uint64_t named = ledger_dataset_for(plan->remote.connection, options->name, original);
     item->settings.dataset = !is_copy     ? dataset
                              : named != 0 ? named
@@ -1091,7 +1015,16 @@ static int plan_collection(struct restore_plan *plan, struct ops_error *error)
 
     if (listed != NULL)
         warn_of_replaced(plan, head, listed);
-    return rc == 0 && !is_copy && decider != NULL ? plan_rules(plan, dataset, error) : rc;
+    if (rc == 0 && !is_copy && decider != NULL)
+        rc = plan_rules(plan, dataset, error);
+
+    /* If the records move to a successor, their holds cannot follow, and the plan must say so. */
+    const uint64_t former = inventory_current(inventory, plan->items[0].chain.point.dataset);
+    const struct inventory_head *holder = saver_of(plan, former);
+    if (rc == 0 && !is_copy && holder != NULL && !family_akin(former, dataset) &&
+        namesake_strands(plan, former))
+        rc = plan_holds(plan, holder, former, error);
+    return rc;
 }
 
 /* --- The plan --------------------------------------------------------------------------------- */

@@ -56,6 +56,8 @@ enum restore_action {
     RESTORE_MISSING,  /* the newest policy has it, but it has no backup */
     RESTORE_UNUSED,   /* the same, but it is an unused copy (unused_copy.h), which needs none */
     RESTORE_SUCCESSOR, /* the same, but it has replaced a collection that has a backup */
+    RESTORE_STRANDED,  /* it is a copy whose original has a namesake (namesake.h) */
+    RESTORE_IGNORED,   /* it is a hold whose collection has a namesake */
     RESTORE_TAKEN      /* in the target, its name belongs to another collection */
 };
 
