@@ -58,7 +58,7 @@ endfunction()
 find_program(KHO_PRLIMIT prlimit REQUIRED)
 function(kho_cpu_limited_test name labels cpu_seconds target)
   if(KHO_COVERAGE) # That build is not optimised.
-    math(EXPR cpu_seconds "${cpu_seconds} * 5")
+    math(EXPR cpu_seconds "${cpu_seconds} * 10")
   endif()
   add_test(NAME ${name} COMMAND ${KHO_PRLIMIT} --cpu=${cpu_seconds}: $<TARGET_FILE:${target}> ${ARGN})
   math(EXPR elapsed_seconds "${cpu_seconds} + 30 * 60")
