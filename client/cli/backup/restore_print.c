@@ -48,12 +48,12 @@ static const struct wording item_wordings[] = {
                            OPS_EUNHEALTHY},
     [RESTORE_STRANDED] = {"taken",
                           "its original's name belongs to another collection, whose erasures would "
-                          "miss this copy; name it and add --as, or restore the original first",
+                          "miss this copy; name it, and add --as",
                           OPS_EUNHEALTHY},
     [RESTORE_IGNORED] = {"taken",
                          "its collection's name belongs to another collection, whose erasures "
-                         "would ignore this hold; unless a restore of the saved collection brings "
-                         "the hold, add it again",
+                         "would ignore this hold; restore a point of the held collection with "
+                         "--take-over, or add the hold again",
                          OPS_EUNHEALTHY},
     [RESTORE_TAKEN] = {
         "taken", "its name belongs to another collection; name it, and add --take-over or --as",

@@ -419,9 +419,28 @@ SLIPS = {
     "a new cluster gets no copy or hold that the erasures of a namesake would ignore":
         LOST + "hold people 1/a; back_up; failover partly; create people; back_up; disaster backups partly; erase people 1/a;"
         "restore backups old 1 new; erase people 2",
-    "a restore into a namesake names the holds that it cannot bring":
-        "create cars; mirror; create people; hold people 1/a; back_up; failover partly; create people; back_up; disaster backups partly;"
-        "restore backups people 1 people partly; hold people 1/a; erase people 1/a refused",
+    "consent to erased records strands no copy":
+        LOST + "back_up; failover partly; create people; back_up; start_anew; restore_all backups --accept-erased partly; erase people 2",
+    "a hold follows its records into a namesake that has been backed up":
+        "create people; hold people 1/a; back_up; start_anew; create people; back_up; restore_all backups partly;"
+        "restore backups people 1 people; erase people 1/a refused; back_up; disaster backups; erase people 1/a refused",
+    "a hold brings no record that the namesake has erased":
+        "create people; hold people 1/a; back_up; start_anew; create people; erase people 1/a; back_up;"
+        "restore backups people 1 people partly; erase people 1/a",
+    "a whole restore brings the hold of an original that a take-over has replaced":
+        LOST + "hold people 1/a; back_up; restore backups people 1 people; back_up; failover partly; create people; drop people;"
+        "restore_all backups; erase people 1/a refused",
+    "a copy follows its original although a recovered cluster has lost that":
+        LOST + "back_up; disaster backups; purge people; back_up; start_anew; create people; restore backups old 1 old refused;"
+        "restore backups old 1 new; erase people 2",
+    "a copy follows an original that no point has":
+        LOST + "purge people; back_up; failover partly; create people; back_up; restore backups old 1 old refused;"
+        "restore backups old 1 new; erase people 2",
+    "a new cluster gets no copy of an original that no point has beside its namesake":
+        LOST + "purge people; back_up; failover partly; create people; back_up; disaster backups partly; erase people 2",
+    "a copy joins the namesake of a namesake":
+        "create people; create_copy old people; back_up; start_anew; create people; back_up; start_anew; create people;"
+        "restore backups old 1 new; erase people 2",
     "an erasure reaches the restored copy of a collection that another site has created under its name":
         "create cars; mirror; create people; erase people 1; back_up; failover partly; create people;"
         "restore backups people 1 new; restore backups people 1 new; erase people 2; restore backups people 1 people",

@@ -256,10 +256,10 @@ class Slips:
             self.check_copy(self.main, new, point)
         return code
 
-    def restore_all(self, directory):
+    def restore_all(self, directory, *options):
         """Restores the whole directory in the main site, which may have some of its names."""
         before = self.in_use().keys()
-        code = self.advised("restore", directory, *self.key, "--yes")
+        code = self.advised("restore", directory, *self.key, "--yes", *options)
         if code in (0, PARTIAL):
             self.main.read_map()
             self.tell(directory, self.main, {point.people for (name, _), point in self.points[directory].items()
@@ -282,10 +282,15 @@ class Slips:
         check(self.run("collection", "reopen", name, "--yes") == 0, "the quarantine ends")
         return code
 
-    def disaster(self, directory):
-        """The main site is lost, and a new cluster is restored."""
+    def start_anew(self):
+        """The main site is lost, and an empty cluster replaces it."""
         self.main.destroy()
         self.main = self.new_cluster()
+        return 0
+
+    def disaster(self, directory):
+        """The main site is lost, and a new cluster is restored."""
+        self.start_anew()
         code = self.advised("restore", directory, *self.key, "--yes")
         if code in (0, PARTIAL):
             self.tell(directory, self.main)

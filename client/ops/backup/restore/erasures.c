@@ -410,11 +410,13 @@ int erasures_plan_lost(struct restore_plan *plan, struct ops_error *error)
             !family_akin(saved, dataset))
             item->lost.predecessor = saved;
 
-        /* The same holds for a copy that joins a namesake without points. */
+        /* The same holds for a copy that joins a namesake, unless the timeline has both. */
+        const uint64_t saved_root = lost_erasures_root_of(&plan->inventory, saved);
         const uint64_t root = ledger_root_of(&plan->inventory.heads[0].policy, dataset);
         if (item->action == RESTORE_COPY && root != dataset && !family_akin(saved, dataset) &&
-            inventory_latest(&plan->inventory, root) == NULL)
-            item->lost.predecessor = lost_erasures_root_of(&plan->inventory, saved);
+            (inventory_latest(&plan->inventory, root) == NULL ||
+             timeline_last_of(&plan->inventory.timeline, saved_root) == NULL))
+            item->lost.predecessor = saved_root;
 
         /* The first question is whether the two collections are of the same people. */
         rc = check_successor(plan, item, error);

@@ -15,7 +15,7 @@ bool namesake_may_arrive(const struct restore_plan *plan, const char *name, uint
 
 /* Returns the data set in whose family a restore under another name makes its copy. That is the
  * namesake of the saved collection or of its original, and otherwise `dataset`. `name` is the
- * collection's name in the backup, or NULL if only the saved maps can tell it. */
+ * collection's name in the backup. */
 uint64_t namesake_original(const struct restore_plan *plan, const char *name, uint64_t dataset);
 
 /* Returns true if a copy or a hold that keeps this data set would be *stranded*: its original has a

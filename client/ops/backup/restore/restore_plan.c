@@ -317,13 +317,18 @@ static bool is_released(const struct restore_plan *plan, const char *hold)
            trash_find(plan->remote.connection, hold, &entry);
 }
 
+static bool is_original(const struct kho_collection_info *one)
+{
+    return one->kind == KHO_COLLECTION_ORDINARY && family_is_root(one->dataset);
+}
+
 /* Returns true if an item creates the root of the data set's family. */
 static bool brings_original(const struct restore_plan *plan, uint64_t dataset)
 {
     for (size_t i = 0; i < plan->item_count; i++) {
         const struct kho_collection_info *one = &plan->items[i].settings;
-        if (one->kind == KHO_COLLECTION_ORDINARY && restore_creates(&plan->items[i]) &&
-            family_is_root(one->dataset) && family_same(one->dataset, dataset))
+        if (is_original(one) && restore_creates(&plan->items[i]) &&
+            family_same(one->dataset, dataset))
             return true;
     }
     return false;
@@ -362,8 +367,7 @@ static int plan_listed(struct restore_plan *plan, const struct inventory_head *h
         item->action = RESTORE_TAKEN;
         return 0;
     }
-    if ((is_hold || !family_is_root(item->settings.dataset)) &&
-        !brings_original(plan, item->settings.dataset) &&
+    if (!is_original(&item->settings) && !brings_original(plan, item->settings.dataset) &&
         namesake_strands(plan, item->settings.dataset)) {
         item->action = is_hold ? RESTORE_IGNORED : RESTORE_STRANDED;
         return 0;
@@ -396,17 +400,20 @@ static int plan_listed(struct restore_plan *plan, const struct inventory_head *h
     return rc;
 }
 
-/* Returns 1 if the saved hold has records that only the target has erased, 0 if not, or an error.
- * A restore applies no ledger to a hold, so it would bring those records back. */
+/* Returns 1 if the saved hold has records that only the target or another family has erased, 0 if
+ * not, or an error. A restore applies no ledger to a hold, so it would bring those records back.
+ * `joined` is the data set that the hold gets. */
 static int hold_revives(struct restore_plan *plan, const struct inventory_head *head,
-                        const struct kho_collection_info *hold, struct ops_error *error)
+                        const struct kho_collection_info *hold, uint64_t joined,
+                        struct ops_error *error)
 {
     const struct inventory *inventory = &plan->inventory;
     struct connection *connection = plan->remote.connection;
     const uint64_t dataset = inventory_current(inventory, hold->dataset);
     struct point_chain chain;
     int rc = selection_of_listed(inventory, head, hold, 0, &chain, error);
-    if (rc != 0 || chain.last == NULL || ledger_find(connection, dataset, 0) == NULL)
+    if (rc != 0 || chain.last == NULL ||
+        (joined == dataset && ledger_find(connection, dataset, 0) == NULL))
         return rc;
 
     struct ledger ledger = {.count = 0};
@@ -415,8 +422,10 @@ static int hold_revives(struct restore_plan *plan, const struct inventory_head *
     if (rc == 0)
         rc = inventory_count_suppressed(inventory, &chain, &ledger, hold->objects,
                                         connection->target.lanes, &saved, error);
+    if (rc == 0 && joined != dataset)
+        rc = inventory_load_ledger(inventory, joined, &ledger, error);
     if (rc == 0)
-        rc = ledger_load(&ledger, connection, dataset, error);
+        rc = ledger_load(&ledger, connection, joined, error);
     if (rc == 0)
         rc = inventory_count_suppressed(inventory, &chain, &ledger, hold->objects,
                                         connection->target.lanes, &all, error);
@@ -424,13 +433,18 @@ static int hold_revives(struct restore_plan *plan, const struct inventory_head *
     return rc != 0 ? rc : all > saved;
 }
 
-/* Plans a hold that the target lacks. A stored map may have no trace of its release. */
+/* Plans a hold that the target lacks, and gives it the data set `joined`. A stored map may have no
+ * trace of its release. */
 static int plan_missed_hold(struct restore_plan *plan, const struct inventory_head *head,
-                            const struct kho_collection_info *hold, struct ops_error *error)
+                            const struct kho_collection_info *hold, uint64_t joined,
+                            struct ops_error *error)
 {
-    const int rc = item_find(plan, hold->name) == NULL ? hold_revives(plan, head, hold, error) : 0;
+    struct kho_collection_info moved = *hold;
+    moved.dataset = joined;
+    const int rc =
+        item_find(plan, hold->name) == NULL ? hold_revives(plan, head, hold, joined, error) : 0;
     if (rc <= 0)
-        return rc < 0 ? rc : plan_listed(plan, head, hold, error);
+        return rc < 0 ? rc : plan_listed(plan, head, &moved, error);
 
     struct restore_item *item = item_add(plan, hold->name);
     item->settings = *hold;
@@ -438,12 +452,14 @@ static int plan_missed_hold(struct restore_plan *plan, const struct inventory_he
     return 0;
 }
 
-/* Plans the holds that a head's policy has on the data set. A target that has had the data set gets
- * only those that it has missed, and none that it has released. */
+/* Plans the holds that a head's policy has on the data set. They follow its records to `joined`,
+ * which is that data set or its successor. A target that has had the data set gets only those that
+ * it has missed, and none that it has released. */
 static int plan_holds(struct restore_plan *plan, const struct inventory_head *head,
-                      uint64_t dataset, struct ops_error *error)
+                      uint64_t dataset, uint64_t joined, struct ops_error *error)
 {
-    const bool has_had = inventory_decider(&plan->inventory, dataset) == target_head(plan);
+    const struct inventory *inventory = &plan->inventory;
+    const bool has_had = inventory_decider(inventory, dataset) == target_head(plan);
     int rc = 0;
     for (size_t i = 0; rc == 0 && i < head->policy.collection_count; i++) {
         const struct kho_collection_info *one = &head->policy.collections[i];
@@ -453,10 +469,10 @@ static int plan_holds(struct restore_plan *plan, const struct inventory_head *he
 
         const struct kho_collection_info *own = in_target(plan, one->name);
         const bool is_known = own != NULL ? collection_in_use(own) : is_released(plan, one->name);
-        if (!has_had)
+        if (!has_had && joined == dataset)
             rc = plan_listed(plan, head, one, error);
         else if (!is_known && !KHO_MUTATION(missed_holds_omitted))
-            rc = plan_missed_hold(plan, head, one, error);
+            rc = plan_missed_hold(plan, head, one, inventory_current(inventory, joined), error);
     }
     return rc;
 }
@@ -566,7 +582,7 @@ static int plan_missed(struct restore_plan *plan, struct ops_error *error)
         const struct inventory_head *saver = saver_of(plan, one->dataset);
         const bool is_foreign = saver != NULL && has_newest_policy(plan, saver);
         if (is_foreign && inventory_decider(inventory, one->dataset) == target_head(plan))
-            rc = plan_holds(plan, saver, one->dataset, error);
+            rc = plan_holds(plan, saver, one->dataset, one->dataset, error);
 
         /* The check of a hold may replace the client's map. */
         const struct kho_map map = policy_map(plan->remote.connection);
@@ -658,6 +674,22 @@ static void plan_ledgers(struct restore_plan *plan)
     }
 }
 
+/* Plans the originals on which a head decides, or the copies and holds that depend on them. */
+static int plan_head(struct restore_plan *plan, const struct inventory_head *head, bool originals,
+                     struct ops_error *error)
+{
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && i < head->policy.collection_count; i++) {
+        const struct kho_collection_info *one = &head->policy.collections[i];
+        const struct inventory_head *decider = inventory_decider(&plan->inventory, one->dataset);
+        if (is_original(one) == originals && collection_in_use(one) &&
+            (decider == head || decider == NULL) &&
+            (one->kind == KHO_COLLECTION_HOLD || !collection_is_reserved(one->name)))
+            rc = plan_listed(plan, head, one, error);
+    }
+    return rc;
+}
+
 static int plan_cluster(struct restore_plan *plan, struct ops_error *error)
 {
     const struct inventory *inventory = &plan->inventory;
@@ -665,15 +697,10 @@ static int plan_cluster(struct restore_plan *plan, struct ops_error *error)
 
     /* heads[0] is the target. Each data set is planned by the newest cluster that has had it, so an
      * older policy cannot bring back what a later cluster has dropped. */
-    for (size_t h = 1; h < inventory->head_count; h++) {
-        const struct inventory_head *head = &inventory->heads[h];
-        for (size_t i = 0; rc == 0 && i < head->policy.collection_count; i++) {
-            const struct kho_collection_info *one = &head->policy.collections[i];
-            const struct inventory_head *decider = inventory_decider(inventory, one->dataset);
-            if (collection_in_use(one) && (decider == head || decider == NULL) &&
-                (one->kind == KHO_COLLECTION_HOLD || !collection_is_reserved(one->name)))
-                rc = plan_listed(plan, head, one, error);
-        }
+    for (size_t h = 1; rc == 0 && h < inventory->head_count; h++) {
+        rc = plan_head(plan, &inventory->heads[h], true, error);
+        if (rc == 0)
+            rc = plan_head(plan, &inventory->heads[h], false, error);
     }
 
     if (rc == 0)
@@ -938,7 +965,7 @@ static int plan_rules(struct restore_plan *plan, uint64_t dataset, struct ops_er
 
     if (!has_had)
         want_cluster_wide(plan);
-    return plan_holds(plan, head, dataset, error);
+    return plan_holds(plan, head, dataset, dataset, error);
 }
 
 /* Plans the restore of a single collection, whose chain find_chain() has put into the first
@@ -972,11 +999,11 @@ static int plan_collection(struct restore_plan *plan, struct ops_error *error)
     bool has_present_name = is_renamed && strcmp(current->name, options->name) == 0;
     bool is_copy = strcmp(options->name, options->collection) != 0 && !has_present_name;
     if (!is_copy && !family_is_root(dataset) && namesake_strands(plan, dataset))
-        return ops_fail(error, OPS_EUSAGE,
-                        "nothing was restored, because %s is a copy, and this cluster has created "
-                        "another collection under its original's name, whose erasures would miss "
-                        "it; give a new name with --as, or restore the original first",
-                        options->name);
+        return ops_fail(
+            error, OPS_EUSAGE,
+            "nothing was restored, because %s is a copy, and its original's name belongs to "
+            "another collection, whose erasures would miss it; give a new name with --as",
+            options->name);
 
     int rc = 0;
     remote_staging_name(options->name, item->filled);
@@ -1018,12 +1045,12 @@ static int plan_collection(struct restore_plan *plan, struct ops_error *error)
     if (rc == 0 && !is_copy && decider != NULL)
         rc = plan_rules(plan, dataset, error);
 
-    /* If the records move to a successor, their holds cannot follow, and the plan must say so. */
+    /* If the records move to a successor, their holds must protect them there. */
     const uint64_t former = inventory_current(inventory, plan->items[0].chain.point.dataset);
     const struct inventory_head *holder = saver_of(plan, former);
     if (rc == 0 && !is_copy && holder != NULL && !family_akin(former, dataset) &&
         namesake_strands(plan, former))
-        rc = plan_holds(plan, holder, former, error);
+        rc = plan_holds(plan, holder, former, dataset, error);
     return rc;
 }
 
