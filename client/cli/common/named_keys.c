@@ -122,7 +122,7 @@ static int add_lines(struct named_keys *list, const struct args *args, struct li
                                 path, lines->number, problem);
 
         const size_t len = strlen(lines->text);
-        if (len > KHO_KEY_MAX * (escaped ? 3 : 1))
+        if (len > (size_t)KHO_KEY_MAX * (escaped ? 3 : 1))
             return report_error(
                 OPS_EUSAGE,
                 "%s, line %d: a key has at most %u bytes; leave only the key on each line", path,

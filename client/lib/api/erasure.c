@@ -14,6 +14,7 @@ int kho_erase(struct kho *client, const struct kho_erasure *erasure, uint32_t de
     struct submission s = submission_begin(client, erasure != NULL && cb != NULL,
                                            (struct callback){.receipt = cb, .arg = arg});
     if (s.error == 0) {
+        KHO_ASSERT(erasure != NULL);
         struct kho_erasure awaited = *erasure;
         awaited.flags |= ERASE_AWAIT_CLOCKS;
         s.error = client_erase(client->core, &awaited, deadline_ms, s.callback, os_now(), &s.call);

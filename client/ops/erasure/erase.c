@@ -76,7 +76,8 @@ int erase_look_up(const struct erase *erase, bool groups, const struct kho_item 
                   bool *ret_found)
 {
     struct connection *connection = erase->connection;
-    struct look_up look_up = {.found = ret_found};
+    struct look_up look_up = {0};
+    look_up.found = ret_found;
     int rc = 0;
     for (size_t i = 0; groups && rc == 0 && i < count; i++) {
         struct walk walk = {.visit = member_cb,

@@ -144,7 +144,7 @@ static bool parse_header(const struct splitter *s, struct record_offsets *ret_of
     if (newline == NULL || (at = parse_number(at, &key_len)) == NULL ||
         (at = parse_number(at, &value_len)) == NULL)
         return true;
-    if (newline - at > HASH_DIGITS && *at != *ERASURE_PREFIX &&
+    if (newline - at > HASH_DIGITS && *at != (uint8_t)*ERASURE_PREFIX &&
         ((at = parse_number(at, &ret_offsets->expires_s)) == NULL || ret_offsets->expires_s == 0 ||
          ret_offsets->expires_s > UINT32_MAX))
         return true;

@@ -24,7 +24,7 @@ static bool is_zone(const char *zone)
 /* Explains what -EINVAL means for this kind of change. */
 static int describe_invalid(const struct kho_node_change *wanted, struct ops_error *error)
 {
-    const char *name = wanted->name;
+    const char *name = wanted->name != NULL ? wanted->name : "";
     if (wanted->zone != NULL && !is_zone(wanted->zone))
         return ops_fail(
             error, OPS_EUSAGE,

@@ -66,7 +66,7 @@ static void append(struct export_lane *own, const void *bytes, size_t len)
 {
     if (len == 0)
         return;
-    if (len > own->capacity - own->len) {
+    if (own->text == NULL || len > own->capacity - own->len) {
         own->capacity = 2 * own->len + len;
         own->text = abort_if_null(realloc(own->text, own->capacity));
     }

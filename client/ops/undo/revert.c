@@ -351,7 +351,7 @@ static int batch_compare(struct revert *revert, const struct kho_completion *fou
     struct kho_completion got;
     (void)object_call(&revert->history->store, request, &got);
     int rc = got.status < 0 ? got.status : 0;
-    for (size_t i = 0; rc == 0 && i < got.count; i++) {
+    for (size_t i = 0; rc == 0 && i < request.count; i++) {
         const struct kho_result *live = &got.records[i];
         rc = live->status == KHO_ENOTFOUND ? KHO_ECHANGED : live->status;
         gets->keys[i]->has_saved_value =
