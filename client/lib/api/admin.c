@@ -7,6 +7,7 @@
 #include <internal/proto/audit.h>
 
 #include "client/lib/api/async.h"
+#include "client/lib/api/map_view.h"
 
 int kho_map_export(struct kho *client, const void **ret_map, size_t *ret_len)
 {
@@ -17,6 +18,17 @@ int kho_map_export(struct kho *client, const void **ret_map, size_t *ret_len)
         return KHO_ENOMAP;
     *ret_map = map->bytes;
     *ret_len = map->length;
+    return 0;
+}
+
+int kho_map_current(struct kho *client, struct kho_map *ret_map)
+{
+    if (!async_usable(client))
+        return KHO_ECLOSED;
+    const struct map *map = client_map(client->core);
+    if (map == NULL)
+        return KHO_ENOMAP;
+    map_view_wrap(map, ret_map);
     return 0;
 }
 

@@ -16,9 +16,7 @@
 
 bool topology_map(struct kho *client, struct kho_map *ret_map)
 {
-    const void *bytes;
-    size_t len;
-    return kho_map_export(client, &bytes, &len) == 0 && kho_map_decode(bytes, len, ret_map) == 0;
+    return kho_map_current(client, ret_map) == 0;
 }
 
 char *topology_addresses(struct kho *client)

@@ -9,7 +9,7 @@
 
 #include "client/ops/base/observer.h"
 
-/* Decodes the client's map, which is valid until the next call of the library. Returns false if
+/* Views the client's map, which is valid until the next call of the library. Returns false if
  * the client has none. */
 bool topology_map(struct kho *client, struct kho_map *ret_map);
 /* Returns the addresses of all nodes as "HOST:PORT,...", for the caller to free. */

@@ -99,6 +99,9 @@ struct kho_map_partition {
  * of it. Returns 0, KHO_EMALFORMED (not a map, or truncated), KHO_ECHECKSUM, KHO_EVERSION (another
  * format) or KHO_EMAP (a field is invalid). */
 KHO_API int kho_map_decode(const void *bytes, size_t len, struct kho_map *ret_map);
+/* Views the client's current map, which was checked when it arrived, so this takes constant time.
+ * The view is valid as long as the bytes of kho_map_export(), and the call fails like that. */
+KHO_API int kho_map_current(struct kho *client, struct kho_map *ret_map);
 
 /* Each of these copies one entry of the map. The index must be less than map->node_count,
  * map->collection_count or map->partitions respectively; otherwise the process aborts. */

@@ -271,7 +271,6 @@ def test_nothing_is_acknowledged_before_the_cluster_remembers_the_directory(clus
     assert site.percent() >= 10
 
     # Once the collector has had to acknowledge blocks, the nodes expose another directory.
-    # The log is filled blindly, because a status of so many collections is slow.
     for _ in range(30):
         site.read_many()
         if "their only copy" in site.collect():

@@ -42,6 +42,12 @@ int kho_map_export(struct kho *client, const void **ret_map, size_t *ret_len)
     return 0;
 }
 
+int kho_map_current(struct kho *client, struct kho_map *ret_map)
+{
+    (void)client;
+    return kho_map_decode(target, target_len, ret_map);
+}
+
 static const uint8_t *key_of(enum party party)
 {
     return credentials_crypto(parties[party])->self.fingerprint;
