@@ -356,6 +356,7 @@ static int batch_compare(struct revert *revert, const struct kho_completion *fou
         rc = live->status == KHO_ENOTFOUND ? KHO_ECHANGED : live->status;
         gets->keys[i]->has_saved_value =
             rc == 0 &&
+            /* NOLINTNEXTLINE(clang-analyzer-core.NullDereference): each get has its item. */
             kho_bytes_equal(live->value, live->value_len, saved[i]->value, saved[i]->value_len);
     }
     kho_completions_release(&got, 1);
