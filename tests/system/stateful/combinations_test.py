@@ -406,9 +406,6 @@ SLIPS = {
     "a copy is not restored outside the family of a dropped namesake":
         LOST + "back_up; failover partly; create people; drop people; restore backups old 1 old refused; restore backups old 1 new;"
         "undrop people people; erase people 2",
-    "a whole restore leaves out the copy of a namesake":
-        LOST + "back_up; failover partly; create people; restore_all backups partly; restore backups old 1 old refused;"
-        "restore_all backups partly; restore backups old 1 new; erase people 2",
     "a whole restore leaves out that copy although its original is gone":
         LOST + "purge people; back_up; failover partly; create people; restore_all backups partly; erase people 2",
     "a whole restore brings a copy with an original that joins a dropped namesake":
@@ -445,6 +442,12 @@ SLIPS = {
         "create cars; mirror; create people; erase people 1; back_up; failover partly; create people;"
         "restore backups people 1 new; restore backups people 1 new; erase people 2; restore backups people 1 people",
 }
+
+
+def test_a_whole_restore_leaves_out_the_copy_of_a_namesake(clusters, authority):
+    play_slips(clusters, authority, parse(
+        LOST + "back_up; failover partly; create people; restore_all backups partly; restore backups old 1 old refused;"
+        "restore_all backups partly; restore backups old 1 new; erase people 2"))
 
 
 @pytest.mark.parametrize("steps", SLIPS.values(), ids=[re.sub(r"\W+", "_", name) for name in SLIPS])
