@@ -523,7 +523,7 @@ static bool reconcile_from_listing(struct client *client, struct reconcile *reco
                                    struct reconcile_slot *slot)
 {
     struct reconcile_entry *entry = reconcile_entry_of(reconcile, slot);
-    const struct watermarks *watermarks = reconcile->watermarks;
+    const struct reconcile_watermarks *watermarks = reconcile->watermarks;
     struct record record = {0};
 
     /* Only a chosen version may be copied (R8.8), and each replica that lacks it must have reported

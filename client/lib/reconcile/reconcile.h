@@ -11,7 +11,6 @@
 #include "client/lib/reconcile/fetch.h"
 #include "client/lib/reconcile/list_merge.h"
 #include "client/lib/reconcile/settle.h"
-#include "client/lib/reconcile/watermarks.h"
 
 /* Limit on buffered record bytes. The last record of each replica's read may exceed it. */
 #define RECONCILE_BYTES_MAX (1u << 20)
@@ -87,6 +86,14 @@ struct reconcile_replica {
     struct fetch fetch;
 };
 
+/* The purge watermarks and purge generations of one partition's replicas (R7). */
+struct reconcile_watermarks {
+    replica_mask_t reported; /* the replicas whose entries are valid */
+    struct {
+        uint64_t watermark, purge_generation;
+    } per_replica[REPLICA_INDEXES_MAX];
+};
+
 struct reconcile {
     /* The owner zeroes the struct and sets these fields. */
     uint32_t collection;
@@ -104,7 +111,7 @@ struct reconcile {
     bool loss_accepted;
     /* NULL, or the replicas' purge watermarks and purge generations, which the owner queried before
      * it listed the entries. They allow the PROBE phase to be skipped. */
-    const struct watermarks *watermarks;
+    const struct reconcile_watermarks *watermarks;
     /* The keys to reconcile. On each node, they must all belong to one shard. The array is borrowed
      * until the reconciliation ends. */
     struct reconcile_entry *entries;

@@ -22,10 +22,12 @@ static void watermarks_frame(struct client *client, struct request *request,
     if (header->count != 1 || len != WIRE_PROBE_RESPONSE)
         return; /* a malformed response counts as no response */
     wire_probe_response_decode(body, &response);
-    replica->watermark = response.watermark;
-    replica->purge_generation = response.purge_generation;
-    replica->watermarks->reported |=
-        replica_bit((uint32_t)(replica - replica->watermarks->per_replica));
+
+    struct reconcile_watermarks *result = &replica->watermarks->result;
+    uint32_t k = (uint32_t)(replica - replica->watermarks->per_replica);
+    result->per_replica[k].watermark = response.watermark;
+    result->per_replica[k].purge_generation = response.purge_generation;
+    result->reported |= replica_bit(k);
 }
 
 static void watermarks_ended(struct client *client, struct request *request, int status,
@@ -53,11 +55,10 @@ int watermarks_start(struct client *client, struct watermarks *watermarks, struc
      * not matter. */
     const struct wire_probe_request query = {.collection = watermarks->collection,
                                              .partition = watermarks->partition};
-    watermarks->reported = 0;
+    watermarks->result = (struct reconcile_watermarks){};
 
     for (uint32_t k = 0; k < watermarks->replicas; k++) {
         struct watermarks_replica *replica = &watermarks->per_replica[k];
-        replica->watermark = replica->purge_generation = 0;
         if ((watermarks->query & replica_bit(k)) == 0)
             continue;
 

@@ -5,6 +5,7 @@
 #define KHO_CLIENT_LIB_RECONCILE_WATERMARKS_H
 
 #include "client/lib/base/quorum.h"
+#include "client/lib/reconcile/reconcile.h"
 #include "client/lib/rpc/routing.h"
 
 struct watermarks;
@@ -14,7 +15,6 @@ struct watermarks_replica {
     bool requested;
     struct request request;
     uint8_t body[WIRE_PROBE_REQUEST];
-    uint64_t watermark, purge_generation; /* valid if the replica's bit is set in `reported` */
 };
 
 /* Called once when the query ends, unless it was stopped. `status` is 0, even if some replicas did
@@ -33,7 +33,7 @@ struct watermarks {
     watermarks_end_fn end;
     void *owner;
 
-    replica_mask_t reported; /* the result: replicas that have responded */
+    struct reconcile_watermarks result;
     struct watermarks_replica per_replica[REPLICA_INDEXES_MAX];
 };
 

@@ -358,7 +358,7 @@ static int unit_reconcile(struct client *client, struct repair_unit *unit, struc
 
     /* If too few replicas can vote, no key can be settled. With an accepted loss, the newest
      * version is then copied although it is not chosen. */
-    reconcile->watermarks = unit->bulk ? &unit->watermarks : NULL;
+    reconcile->watermarks = unit->bulk ? &unit->watermarks.result : NULL;
     reconcile->loss_accepted = unit_lacks_votes(unit) && repair_accepts_loss(unit);
     reconcile->collection = merge->collection;
     reconcile->replicas = merge->replicas;

@@ -9,6 +9,7 @@
 #include "client/lib/reconcile/fence.h"
 #include "client/lib/reconcile/reconcile.h"
 #include "client/lib/reconcile/throttle.h"
+#include "client/lib/reconcile/watermarks.h"
 
 #define REPAIR_UNITS 64u /* maximum number of partitions repaired at once */
 /* Replaces REPAIR_UNITS while records may be large, because each record is buffered in full. */

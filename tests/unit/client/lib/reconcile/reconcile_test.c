@@ -41,7 +41,7 @@ struct fixture {
     struct client client;
     struct reconcile reconcile;
     struct reconcile_entry entry;
-    struct watermarks watermarks;
+    struct reconcile_watermarks watermarks;
     struct record record;
     uint8_t bytes[200];
     uint8_t *map;
