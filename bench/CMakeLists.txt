@@ -1,4 +1,4 @@
-# kho-bench uses the library only through its exported functions and client/ops. The exception is the
+# kho-bench uses the library only through its exported functions and client/tools/ops. The exception is the
 # 'engine' command, which drives the node's core and driver directly.
 
 # The simulator's seed search writes its report in the same format.

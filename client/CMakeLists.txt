@@ -1,14 +1,17 @@
-# libkho consists of the core (kho_client_core), which does no I/O, and the libuv driver with the
-# public API. The command line uses only the public API, and kho_security for certificates.
+# libkho consists of the core (kho_client_core), which does no I/O, the libuv driver with the public
+# API, and the code for objects. tools.cmake builds admin/ and tools/.
+kho_sources(KHO_RELAY_SOURCES lib/host_relay/server)
+kho_sources(KHO_STREAMS lib/object)
 kho_sources(KHO_CLIENT_DRIVER lib/api lib/host_relay lib/io)
 kho_sources(KHO_CLIENT_CORE lib)
-list(REMOVE_ITEM KHO_CLIENT_CORE ${KHO_CLIENT_DRIVER})
+list(REMOVE_ITEM KHO_CLIENT_CORE ${KHO_CLIENT_DRIVER} ${KHO_STREAMS})
+list(REMOVE_ITEM KHO_CLIENT_DRIVER ${KHO_RELAY_SOURCES})
 
 add_library(kho_client_core STATIC ${KHO_CLIENT_CORE})
 set_target_properties(kho_client_core PROPERTIES C_VISIBILITY_PRESET hidden LINKER_LANGUAGE C)
 target_link_libraries(kho_client_core PRIVATE kho_flags PUBLIC PkgConfig::LZ4 PkgConfig::XXHASH)
 
-# The shared and static libraries use the same objects. Both export only the KHO_API functions.
+# The shared and static libraries use the same objects. The shared one exports only include/kho.
 add_library(kho_driver OBJECT ${KHO_CLIENT_DRIVER})
 set_target_properties(kho_driver PROPERTIES C_VISIBILITY_PRESET hidden)
 target_link_libraries(kho_driver PRIVATE kho_flags PkgConfig::UV PkgConfig::JANSSON PkgConfig::XXHASH
@@ -16,9 +19,7 @@ target_link_libraries(kho_driver PRIVATE kho_flags PkgConfig::UV PkgConfig::JANS
 target_include_directories(kho_driver SYSTEM PRIVATE ${CURL_INCLUDE_DIRS})
 
 # libkho and the programs share the code for objects. The programs also need its internal functions,
-# which libkho hides, so they link it directly. Only they have the sweep.
-kho_sources(KHO_STREAMS object)
-list(FILTER KHO_STREAMS EXCLUDE REGEX "/(garbage|sweep|upload)\\.c$")
+# which libkho hides, so they link it directly.
 add_library(kho_streams OBJECT ${KHO_STREAMS})
 set_target_properties(kho_streams PROPERTIES C_VISIBILITY_PRESET hidden)
 target_link_libraries(kho_streams PRIVATE kho_flags PkgConfig::OPENSSL)
@@ -63,29 +64,34 @@ if(NOT KHO_SANITIZE AND NOT KHO_FUZZ)
   target_link_options(kho PRIVATE LINKER:--no-undefined)
 endif()
 
-# The archive holds one object with local internal symbols, so that a program's own client_create()
-# cannot clash with ours. Make has no rule for the objects of another target, so the command also
-# depends on the targets that build them.
-set(KHO_OBJECT ${CMAKE_CURRENT_BINARY_DIR}/libkho$<CONFIG>.o)
-add_custom_command(OUTPUT ${KHO_OBJECT}
-  COMMAND ${KHO_PARTIAL_LINKER} -r -o ${KHO_OBJECT} ${KHO_OBJECTS}
-  COMMAND ${CMAKE_OBJCOPY} --localize-hidden ${KHO_OBJECT}
-  DEPENDS ${KHO_PARTS} ${KHO_OBJECTS} COMMAND_EXPAND_LISTS VERBATIM)
-add_library(kho_static STATIC ${KHO_OBJECT})
-set_target_properties(kho_static PROPERTIES OUTPUT_NAME kho LINKER_LANGUAGE C)
-target_link_libraries(kho_static PRIVATE $<BUILD_INTERFACE:kho_flags> ${KHO_LIBRARIES})
-target_include_directories(kho_static PUBLIC ${KHO_INCLUDES})
+# Adds a static library of the objects of the targets that follow. It holds one object with local
+# internal symbols, so that a program's own client_create() cannot clash with ours. Make has no rule
+# for the objects of another target, so the command also depends on the targets that build them.
+function(kho_sealed_library name)
+  set(object ${CMAKE_CURRENT_BINARY_DIR}/${name}$<CONFIG>.o)
+  list(TRANSFORM ARGN REPLACE ".+" "$<TARGET_OBJECTS:\\0>" OUTPUT_VARIABLE objects)
+  add_custom_command(OUTPUT ${object}
+    COMMAND ${KHO_PARTIAL_LINKER} -r -o ${object} ${objects}
+    COMMAND ${CMAKE_OBJCOPY} --localize-hidden ${object}
+    DEPENDS ${ARGN} ${objects} COMMAND_EXPAND_LISTS VERBATIM)
+  add_library(${name} STATIC ${object})
+  set_target_properties(${name} PROPERTIES LINKER_LANGUAGE C)
+  target_link_libraries(${name} PRIVATE $<BUILD_INTERFACE:kho_flags> ${KHO_LIBRARIES})
+  target_include_directories(${name} PUBLIC ${KHO_INCLUDES})
+  add_dependencies(${name} kho-relay)
+endfunction()
+
+kho_sealed_library(kho_static ${KHO_PARTS})
+set_target_properties(kho_static PROPERTIES OUTPUT_NAME kho)
 
 # libkho starts the host relay, and finds it in kho/ beside the shared library. The static library
 # looks where that is installed, or in the build of a project that includes kho.
-kho_sources(KHO_RELAY_SOURCES host_relay)
 add_executable(kho-relay ${KHO_RELAY_SOURCES} ${KHO_OBJECTS})
 set_target_properties(kho-relay PROPERTIES INTERPROCEDURAL_OPTIMIZATION ${KHO_WITH_LTO}
   RUNTIME_OUTPUT_DIRECTORY $<TARGET_FILE_DIR:kho>/kho)
 target_link_libraries(kho-relay PRIVATE kho_flags ${KHO_LIBRARIES})
 add_dependencies(kho-relay ${KHO_PARTS})
 add_dependencies(kho kho-relay)
-add_dependencies(kho_static kho-relay)
 install(TARGETS kho-relay RUNTIME DESTINATION ${CMAKE_INSTALL_LIBDIR}/kho)
 if(PROJECT_IS_TOP_LEVEL)
   set(KHO_LIBRARY_DIRECTORY ${CMAKE_INSTALL_FULL_LIBDIR})

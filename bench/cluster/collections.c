@@ -12,8 +12,8 @@
 
 #include "bench/cluster/connection.h"
 #include "bench/util/message.h"
-#include "client/ops/cluster/collection.h"
-#include "client/ops/policy/policy.h"
+#include "client/tools/ops/cluster/collection.h"
+#include "client/tools/ops/policy/policy.h"
 
 enum {
     INDEX_BYTES_PER_RECORD = 32,

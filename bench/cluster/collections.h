@@ -11,7 +11,7 @@
 #include <stdint.h>
 
 #include "bench/cluster/node_stats.h"
-#include "client/ops/cluster/target.h"
+#include "client/tools/ops/cluster/target.h"
 
 #define COLLECTIONS_PREFIX   "bench."
 #define COLLECTIONS_CHECK_MS 3000u

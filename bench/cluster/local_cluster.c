@@ -10,9 +10,9 @@
 #include <internal/base/resources.h>
 
 #include "bench/util/message.h"
-#include "client/ops/local/lifecycle.h"
-#include "client/ops/local/process.h"
-#include "client/ops/pki/ca.h"
+#include "client/tools/ops/local/lifecycle.h"
+#include "client/tools/ops/local/process.h"
+#include "client/tools/ops/pki/ca.h"
 
 /* A node's memory limit covers its buffers, its cache and its index, with a margin for growth. The
  * cache takes an eighth of the limit. */

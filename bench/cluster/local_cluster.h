@@ -10,7 +10,7 @@
 #include <sys/types.h>
 
 #include "bench/util/scratch.h"
-#include "client/ops/cluster/local_dir.h"
+#include "client/tools/ops/cluster/local_dir.h"
 
 #define LOCAL_SERVICE "bench" /* the service that runs the load on a secured cluster */
 

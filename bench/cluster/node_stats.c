@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "bench/util/message.h"
-#include "client/ops/cluster/node_conditions.h"
+#include "client/tools/ops/cluster/node_conditions.h"
 
 static void node_add(struct node_stats *sum, const struct kho_node_status *node)
 {

@@ -3,7 +3,7 @@
 #define KHO_BENCH_DRIVER_DRIVER_OPTIONS_H
 
 #include "bench/util/options.h"
-#include "client/ops/cluster/target.h"
+#include "client/tools/ops/cluster/target.h"
 
 struct driver_options {
     const char *cluster;      /* the addresses of a running cluster, or NULL for local nodes */

@@ -13,7 +13,7 @@
 #include <kho/kho.h>
 
 #include "bench/data/arrivals.h"
-#include "client/ops/cluster/audit_pacer.h"
+#include "client/tools/ops/cluster/audit_pacer.h"
 
 enum { PIPELINE_SKIPPED = 1 };
 

@@ -11,7 +11,7 @@
 #include <stdlib.h>
 #include <uv.h>
 
-#include "client/ops/cluster/target.h"
+#include "client/tools/ops/cluster/target.h"
 
 enum { DEADLINE_MS = 30000 };
 

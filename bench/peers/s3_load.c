@@ -21,7 +21,7 @@
 #include <openssl/sha.h>
 
 #include "bench/util/rng.h"
-#include "client/ops/base/escape.h"
+#include "client/tools/ops/base/escape.h"
 
 enum { PIECE_BYTES = 256 << 10, THREADS_MAX = 64, TEXT_SIZE = 1024 };
 #define SIGNED_HEADERS "host;x-amz-content-sha256;x-amz-date"

@@ -20,9 +20,9 @@
 #include "bench/scenarios/churn_load.h"
 #include "bench/util/interrupt.h"
 #include "bench/util/message.h"
-#include "client/ops/cluster/collection.h"
-#include "client/ops/repair/rebalance.h"
-#include "client/ops/repair/repair_run.h"
+#include "client/tools/ops/cluster/collection.h"
+#include "client/tools/ops/repair/rebalance.h"
+#include "client/tools/ops/repair/repair_run.h"
 
 enum { NODES = 5, STANDBYS = 2, REPLICAS = 3, STATUS_MS = 60000, REPAIRS_MAX = 50, VERIFIES = 5 };
 #define FAILURE_DETECTION_S 2.5 /* seconds until clients consider a killed node unreachable */

@@ -12,7 +12,7 @@
 
 #include "bench/util/interrupt.h"
 #include "bench/util/proc_stats.h"
-#include "client/ops/cluster/node_conditions.h"
+#include "client/tools/ops/cluster/node_conditions.h"
 
 enum { LATENCIES = 3, MEMORY_ROW_RECORDS_MIN = 1000000, CLUSTER_STATS_MS = 2000 };
 

@@ -7,7 +7,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "client/ops/base/error.h"
+#include "client/tools/ops/base/error.h"
 
 /* Prints why the caller fails, and returns -1. */
 __attribute__((format(printf, 1, 2))) static inline int fail(const char *format, ...)

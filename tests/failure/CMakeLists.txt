@@ -20,9 +20,10 @@ function(kho_failing_archive target side)
 endfunction()
 kho_failing_archive(kho_node_core node)
 kho_failing_archive(kho_client_core client)
+kho_failing_archive(kho_admin_core client)
 kho_failing_archive(kho_ops client)
 kho_failing_archive(kho_node_driver node)
-kho_failing_archive(kho_static client)
+kho_failing_archive(kho_admin client)
 
 file(GLOB_RECURSE KHO_FAILURES CONFIGURE_DEPENDS *.c)
 
@@ -38,8 +39,8 @@ foreach(call shard_create shard_destroy shard_start shard_accepted shard_receive
     memory_disk_execute)
   target_link_options(kho-failures PRIVATE LINKER:--wrap=${call})
 endforeach()
-target_link_libraries(kho-failures PRIVATE kho_flags kho_static_failing kho_node_driver_failing
-  kho_node_core_failing kho_client_core_failing kho_security kho_test_medium
+target_link_libraries(kho-failures PRIVATE kho_flags kho_admin_failing kho_node_driver_failing
+  kho_node_core_failing kho_admin_core_failing kho_client_core_failing kho_security kho_test_medium
   kho_ops_failing PkgConfig::JANSSON PkgConfig::UV PkgConfig::URING kho_program
   PkgConfig::LZ4 PkgConfig::ZSTD PkgConfig::XXHASH Threads::Threads ${CMAKE_DL_LIBS})
 

@@ -31,7 +31,7 @@ foreach(line ${KHO_FUZZ_TARGETS})
     add_executable(fuzz_${name} ${source} lib/replay.c)
     kho_cpu_limited_test(fuzz.${name} fuzz 120 fuzz_${name} ${mutations} ${inputs})
   endif()
-  target_link_libraries(fuzz_${name} PRIVATE kho_flags kho_test_lib kho_node_core kho_client_core
+  target_link_libraries(fuzz_${name} PRIVATE kho_flags kho_test_lib kho_node_core kho_admin_core
     kho_bench_lib kho_ops kho_node_driver PkgConfig::CMOCKA)
   if(name MATCHES "^s3_")
     target_link_libraries(fuzz_${name} PRIVATE kho_s3)

@@ -9,7 +9,7 @@
 
 #include <internal/base/address.h>
 
-#include "client/lib/admin/bootstrap_spec.h"
+#include "client/admin/cluster/bootstrap_spec.h"
 #include "client/lib/client.h"
 
 enum { LINES = 3 };

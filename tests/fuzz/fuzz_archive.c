@@ -11,10 +11,10 @@
 #include <unistd.h>
 
 #include "client/lib/erasure/verify.h"
-#include "client/ops/audit/archive/search.h"
-#include "client/ops/audit/archive/targets.h"
-#include "client/ops/audit/archive/verification.h"
-#include "client/ops/encryption/encrypted_file.h"
+#include "client/tools/ops/audit/archive/search.h"
+#include "client/tools/ops/audit/archive/targets.h"
+#include "client/tools/ops/audit/archive/verification.h"
+#include "client/tools/ops/encryption/encrypted_file.h"
 #include "tests/lib/archive_site.h"
 #include "tests/lib/fake_receipt.h"
 

@@ -10,7 +10,7 @@
 #include <errno.h>
 #include <lz4.h>
 
-#include "client/lib/client.h"
+#include "client/admin/calls.h"
 #include "tests/lib/fake_crypto.h"
 #include <internal/proto/attestation.h>
 #include <internal/proto/map_signature.h>

@@ -8,9 +8,9 @@
 
 #include <jansson.h>
 
-#include "client/ops/format/format_encoding.h"
-#include "client/ops/format/format_json_text.h"
-#include "client/ops/format/format_reader.h"
+#include "client/tools/ops/format/format_encoding.h"
+#include "client/tools/ops/format/format_json_text.h"
+#include "client/tools/ops/format/format_reader.h"
 
 static const struct format *const formats[2][4] = {
     {&format_deb822, &format_jsonl, &format_csv, &format_lines},

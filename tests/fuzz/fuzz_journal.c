@@ -5,7 +5,7 @@
  * Input: the record's value. remote_call() is replaced by a store for that one record. */
 #include "tests/fuzz/lib/fuzz.h"
 
-#include "client/ops/backup/restore/restore_plan.h"
+#include "client/tools/ops/backup/restore/restore_plan.h"
 
 enum { COLLECTION_ID = 0x2a, POINTS = 5, POINT_ID_FIRST = 0xb0 };
 

@@ -8,9 +8,9 @@
 #include <internal/proto/map_grants.h>
 #include <internal/proto/map_signature.h>
 
+#include "client/admin/placement/placement.h"
 #include "client/lib/base/quorum.h"
 #include "client/lib/map/names.h"
-#include "client/lib/placement/placement.h"
 #include "node/store/state/state.h"
 #include "tests/lib/fake_crypto.h"
 

@@ -7,7 +7,7 @@
 
 #include <internal/base/hash.h>
 
-#include "client/ops/backup/repository/point.h"
+#include "client/tools/ops/backup/repository/point.h"
 
 static struct point_block g_block;
 

@@ -4,7 +4,7 @@
  * Input: the file. */
 #include "tests/fuzz/lib/fuzz.h"
 
-#include "client/cli/security/policy_file.h"
+#include "client/tools/cli/security/policy_file.h"
 
 /* Reads a file. Returns its export for the caller to free, or NULL if the file is invalid. */
 static char *read_and_write(void *bytes, size_t len)

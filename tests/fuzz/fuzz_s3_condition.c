@@ -4,7 +4,7 @@
  * Input: the object's size (5 bytes), its time in seconds (4 bytes), and the text of a header. */
 #include "tests/fuzz/lib/fuzz.h"
 
-#include "client/s3/api/condition.h"
+#include "client/tools/s3/api/condition.h"
 
 static void check_range(const char *text, uint64_t size)
 {

@@ -3,8 +3,8 @@
  * XML can carry survives being written and parsed, and that any other gives a valid document. */
 #include "tests/fuzz/lib/fuzz.h"
 
-#include "client/s3/protocol/document.h"
-#include "client/s3/protocol/xml.h"
+#include "client/tools/s3/protocol/document.h"
+#include "client/tools/s3/protocol/xml.h"
 
 static bool on_element(const char *item, const char *field, const char *text, void *arg)
 {

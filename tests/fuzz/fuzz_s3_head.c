@@ -7,7 +7,7 @@
 
 #include <stdlib.h>
 
-#include "client/object/head.h"
+#include "client/lib/object/head.h"
 
 static const struct object_name NAME = {"42/scan", 7};
 

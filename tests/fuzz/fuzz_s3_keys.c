@@ -9,8 +9,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "client/ops/base/escape.h"
-#include "client/s3/access_keys.h"
+#include "client/tools/ops/base/escape.h"
+#include "client/tools/s3/access_keys.h"
 
 static void check_keys(const uint8_t *bytes, size_t len)
 {

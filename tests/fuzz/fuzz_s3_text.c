@@ -5,7 +5,7 @@
 
 #include <internal/base/utf8.h>
 
-#include "client/s3/protocol/header_text.h"
+#include "client/tools/s3/protocol/header_text.h"
 
 static bool is_ascii(const char *text)
 {

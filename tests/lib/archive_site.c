@@ -6,8 +6,8 @@
 
 #include <internal/proto/map_signature.h>
 
-#include "client/ops/audit/archive/index.h"
-#include "client/ops/audit/archive/seal.h"
+#include "client/tools/ops/audit/archive/index.h"
+#include "client/tools/ops/audit/archive/seal.h"
 
 #define SITE_SEED 42u
 

@@ -9,7 +9,7 @@
 #ifndef KHO_TESTS_LIB_ARCHIVE_SITE_H
 #define KHO_TESTS_LIB_ARCHIVE_SITE_H
 
-#include "client/ops/audit/archive/writer.h"
+#include "client/tools/ops/audit/archive/writer.h"
 #include "tests/lib/fake_crypto.h"
 
 #define SITE_START_MS UINT64_C(1767225600000) /* the start of 2026 */

@@ -6,5 +6,5 @@ module.exports = [
   js.configs.recommended,
   { languageOptions: { globals: { ...globals.browser, ...globals.node } } },
   // The status page's scripts share one scope. Each names what it shares in the comments "global" and "exported".
-  { files: ["client/agent/monitor/page/*.js"], languageOptions: { sourceType: "script" } },
+  { files: ["client/tools/agent/monitor/page/*.js"], languageOptions: { sourceType: "script" } },
 ];

@@ -20,7 +20,7 @@
  * - the loss of promises with a whole disk, and the fence that replaces them (ballots.c);
  * - a lost value whose version is known. That replica votes normally, a reader that needs the value
  *   waits, and a version that was never acknowledged may be discarded
- *   (client/lib/repair/repair_loss.c);
+ *   (client/admin/repair/repair_loss.c);
  * - a loss that the replica does not notice. The checkpoint in the manifest confines that to the
  *   window that node/doc/limits.md states, and the simulator checks it
  *   (tests/sim/disk/ledger.h).
@@ -30,9 +30,9 @@
  * - node/store/state/damage.c and node/store/recovery/replay_damage.c: set damage markers;
  * - node/store/store_query.c: a damaged replica responds "unknown";
  * - node/store/store_map.c: a marker is cleared only in a later epoch than it was set in;
- * - client/lib/repair/repair_partition.c: proves that a replica's versions are at least as new as
+ * - client/admin/repair/repair_partition.c: proves that a replica's versions are at least as new as
  * those of other replicas, which it then "dominates";
- * - client/lib/repair/repair.c: raises the epoch;
+ * - client/admin/repair/repair.c: raises the epoch;
  * - client/lib/kv/quorum/: a suspect's response is not a vote.
  *
  * As in the implementation, repair may list a suspect replica. With three replicas, it always needs

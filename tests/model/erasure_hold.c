@@ -4,7 +4,7 @@
  * The hold names one record. The seal changes the map, and the erasure learns of that at its next
  * step. A delete or a put of entries is still completed then, and the erasure starts again.
  *
- * The implementation is in client/lib/erasure/, and in client/ops/hold/hold.c. */
+ * The implementation is in client/lib/erasure/, and in client/tools/ops/hold/hold.c. */
 #include "tests/model/engine/models.h"
 
 #include <internal/base/base.h>

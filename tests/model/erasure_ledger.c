@@ -6,7 +6,7 @@
  * at its start, and then writes the entry. After its receipt, the citizen may register again. Each
  * write is one step, because ballots.c covers the replicas.
  *
- * The implementation is in client/lib/erasure/ and client/ops/erasure/ledger.c. */
+ * The implementation is in client/lib/erasure/ and client/tools/ops/erasure/ledger.c. */
 #include "tests/model/engine/models.h"
 
 #include <internal/base/base.h>

@@ -7,7 +7,7 @@
  * replicas. No tombstone is purged meanwhile. One delete may be in doubt, and is then repeated
  * (R8). A catch-up is no step, because it keeps the tombstone's origin, which is the version here.
  *
- * The implementation is in client/lib/erasure/, and in client/ops/erasure/guard.c. */
+ * The implementation is in client/lib/erasure/, and in client/tools/ops/erasure/guard.c. */
 #include "tests/model/engine/models.h"
 
 #include <internal/base/base.h>

@@ -29,14 +29,14 @@
  * - client/lib/kv/key_op.c: restarts an operation;
  * - node/server/dispatch.c: refuses requests of another epoch;
  * - node/server/data/handle_write.c: does not acknowledge a write accepted in a lower epoch;
- * - client/lib/repair/repair_partition.c: proves which replicas were listed, which have all the
+ * - client/admin/repair/repair_partition.c: proves which replicas were listed, which have all the
  * data
  *   ("complete"), and which have no newer version than a repaired replica, and so are dominated;
- * - client/lib/repair/repair.c: ends the change only if the placements, and the epochs in which
+ * - client/admin/repair/repair.c: ends the change only if the placements, and the epochs in which
  * their replicas joined, are those of the proof (the map's epoch may have risen since);
  * - node/server/admin/handle_admin.c and client/lib/map/map_update.c: the compare-and-swap of the
  * map;
- * - client/lib/admin/membership/membership_edit.c: cancels a change, and keeps the old placement
+ * - client/admin/membership/membership_edit.c: cancels a change, and keeps the old placement
  * beside a third one. */
 #include "tests/model/clients.h"
 

@@ -10,8 +10,8 @@
  * In the scenario "erasure", an erasure of the name replaces the delete and one sweep (R14.14). Its
  * listing is not a snapshot, so it may pass the markers before the chunks.
  *
- * The implementation is in client/object/commit.c and client/object/garbage.c, and in erase_keys.c
- * and erase_records.c of client/lib/erasure. */
+ * The implementation is in client/lib/object/commit.c and client/tools/object/garbage.c, and in
+ * erase_keys.c and erase_records.c of client/lib/erasure. */
 #include "tests/model/engine/models.h"
 
 #include <internal/base/base.h>

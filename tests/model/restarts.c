@@ -11,7 +11,7 @@
  * Ballots are left to ballots.c, so a replica refuses one only for its version or at random. No
  * write is in flight across a restart; node/doc/limits.md states that window.
  *
- * The implementation is in client/lib/kv/quorum/unconfirmed.c, client/lib/repair/repair_confirm.c
+ * The implementation is in client/lib/kv/quorum/unconfirmed.c, client/admin/repair/repair_confirm.c
  * and node/store/store_rollback.c. */
 #include "tests/model/engine/models.h"
 

@@ -7,7 +7,7 @@
  * from its outdated one. An admin takes its map from any node, and may abandon its work at any
  * step. A repair copies the value to a replica that has purged the key, if both serve one map.
  *
- * The implementation is in client/lib/repair/witness.c, node/store/store_rollback.c and
+ * The implementation is in client/admin/repair/witness.c, node/store/store_rollback.c and
  * node/server/admin/map_limits.c. */
 #include "tests/model/engine/models.h"
 

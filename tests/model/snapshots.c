@@ -9,7 +9,7 @@
  * is connected and has delivered the map. A shard that has stored new writes on a snapshot does not
  * restart before that, and one that has resumed from a snapshot of its memory stores none.
  *
- * The implementation is in client/lib/rpc/rollback.c, client/lib/repair/witness.c and
+ * The implementation is in client/lib/rpc/rollback.c, client/admin/repair/witness.c and
  * node/store/store_rollback.c. */
 #include "tests/model/engine/models.h"
 

@@ -30,7 +30,7 @@
  * - node/store/store_write.c: refuses stale writes and compares purge generations;
  * - client/lib/reconcile/reconcile.c: gets the purge generations before it reads the source;
  * - client/lib/kv/quorum/write.c: decides whether a refused write may get a new version;
- * - client/lib/repair/purge.c: checks the replicas, raises the watermark, and purges;
+ * - client/admin/repair/purge.c: checks the replicas, raises the watermark, and purges;
  * - node/store/maintenance/purge_check.c: finds tombstones that shadow no older version;
  * - node/store/store_purge.c: purges, and purges again at startup;
  * - node/store/store_map.c and node/store/recovery/index_load.c: discard a former replica's

@@ -11,8 +11,10 @@ endfunction()
 mutation_library(kho_mutation_node kho_node_core node_bugs.c)
 target_link_libraries(kho_mutation_node PUBLIC PkgConfig::ZSTD)
 mutation_library(kho_mutation_client kho_client_core client_bugs.c)
+mutation_library(kho_mutation_admin kho_admin_core)
+target_link_libraries(kho_mutation_admin PUBLIC kho_mutation_client)
 mutation_library(kho_mutation_sim kho_sim_lib)
-target_link_libraries(kho_mutation_sim PUBLIC kho_mutation_node kho_mutation_client kho_test_medium)
+target_link_libraries(kho_mutation_sim PUBLIC kho_mutation_node kho_mutation_admin kho_test_medium)
 
 add_executable(kho-mutations main.c hunt.c)
 target_compile_options(kho-mutations PRIVATE -O2)
@@ -51,8 +53,8 @@ target_sources(mutated_audit_log_test PRIVATE ${PROJECT_SOURCE_DIR}/tests/lib/no
 kho_cpu_limited_test(mutation.found mutation 900 kho-mutations --known --jobs 2)
 # The libraries that ship must contain no mutation.
 add_test(NAME mutation.absent COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/absent
-  $<TARGET_FILE:kho_node_core> $<TARGET_FILE:kho_client_core>
-  --there $<TARGET_FILE:kho_mutation_node> $<TARGET_FILE:kho_mutation_client>)
+  $<TARGET_FILE:kho_node_core> $<TARGET_FILE:kho_client_core> $<TARGET_FILE:kho_admin_core>
+  --there $<TARGET_FILE:kho_mutation_node> $<TARGET_FILE:kho_mutation_client> $<TARGET_FILE:kho_mutation_admin>)
 # A single mutation of each core, with more runs that must pass without it.
 foreach(name commit_not_synced read_quorum_one)
   kho_cpu_limited_test(mutation.${name} mutation 900 kho-mutations --known --bug ${name} --control 2)

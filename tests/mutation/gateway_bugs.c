@@ -7,7 +7,7 @@
 
 #include <kho/queue.h>
 
-#include "client/s3/listing/key_table.h"
+#include "client/tools/s3/listing/key_table.h"
 
 /* It exceeds the lag of a feed's fence, within which the next round repeats a page's changes. */
 enum { STORE_PAUSE_US = 500000 };

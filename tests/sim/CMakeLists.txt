@@ -1,7 +1,7 @@
 # The simulator: both cores in virtual time. The scenarios also link kho_sim_lib.
 kho_sources(KHO_SIM check workload privacy load cluster net disk)
 add_library(kho_sim_lib STATIC ${CMAKE_CURRENT_SOURCE_DIR}/sim.c ${KHO_SIM})
-target_link_libraries(kho_sim_lib PRIVATE kho_flags PUBLIC kho_node_core kho_client_core kho_test_medium)
+target_link_libraries(kho_sim_lib PRIVATE kho_flags PUBLIC kho_node_core kho_admin_core kho_test_medium)
 
 add_subdirectory(hunt)
 add_subdirectory(goodput)

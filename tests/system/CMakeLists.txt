@@ -14,7 +14,7 @@ add_executable(system_open_load lib/open_load.c)
 target_link_libraries(system_open_load PRIVATE kho_flags kho PkgConfig::UV)
 # Uses the completion queue and the blocking API while it suspends the nodes.
 add_executable(system_queue lib/queue.c)
-target_link_libraries(system_queue PRIVATE kho_flags kho Threads::Threads)
+target_link_libraries(system_queue PRIVATE kho_flags kho_static Threads::Threads)
 # Lets separate clients compete for one key with conditional writes.
 add_executable(system_contend lib/contend.c)
 target_link_libraries(system_contend PRIVATE kho_flags kho Threads::Threads)
@@ -44,16 +44,16 @@ target_link_libraries(kho-history-check PRIVATE kho_flags system_history kho_sim
 add_executable(register_check history/register_check.c)
 target_link_libraries(register_check PRIVATE kho_flags kho_sim_lib)
 # The S3 gateway with deliberate bugs. Its own key_tables.c takes the place of the library's.
-add_executable(kho-s3-mutated ${PROJECT_SOURCE_DIR}/client/s3/main.c
-  ${PROJECT_SOURCE_DIR}/client/s3/listing/key_tables.c ../mutation/gateway_bugs.c)
+add_executable(kho-s3-mutated ${PROJECT_SOURCE_DIR}/client/tools/s3/main.c
+  ${PROJECT_SOURCE_DIR}/client/tools/s3/listing/key_tables.c ../mutation/gateway_bugs.c)
 target_compile_options(kho-s3-mutated PRIVATE "SHELL:-include tests/mutation/gateway_bugs.h")
 target_link_libraries(kho-s3-mutated PRIVATE kho_flags kho_s3)
 # The command line with deliberate bugs in some of its files.
-add_executable(kho-mutated ${PROJECT_SOURCE_DIR}/client/cli/main.c
-  ${PROJECT_SOURCE_DIR}/client/ops/erasure/guard.c ${PROJECT_SOURCE_DIR}/client/ops/cluster/audit_pacer.c
-  ${PROJECT_SOURCE_DIR}/client/ops/membership/stop_check.c ${PROJECT_SOURCE_DIR}/client/ops/backup/restore/restore_plan.c
-  ${PROJECT_SOURCE_DIR}/client/ops/repair/room.c ${PROJECT_SOURCE_DIR}/client/ops/health/warnings.c
-  ${PROJECT_SOURCE_DIR}/client/ops/hold/hold.c ../mutation/command_bugs.c)
+add_executable(kho-mutated ${PROJECT_SOURCE_DIR}/client/tools/cli/main.c
+  ${PROJECT_SOURCE_DIR}/client/tools/ops/erasure/guard.c ${PROJECT_SOURCE_DIR}/client/tools/ops/cluster/audit_pacer.c
+  ${PROJECT_SOURCE_DIR}/client/tools/ops/membership/stop_check.c ${PROJECT_SOURCE_DIR}/client/tools/ops/backup/restore/restore_plan.c
+  ${PROJECT_SOURCE_DIR}/client/tools/ops/repair/room.c ${PROJECT_SOURCE_DIR}/client/tools/ops/health/warnings.c
+  ${PROJECT_SOURCE_DIR}/client/tools/ops/hold/hold.c ../mutation/command_bugs.c)
 target_compile_options(kho-mutated PRIVATE "SHELL:-include tests/mutation/command_bugs.h")
 target_link_libraries(kho-mutated PRIVATE kho_flags kho_commands)
 # Tests load these into a program with LD_PRELOAD. They are built without sanitizers, whose runtime

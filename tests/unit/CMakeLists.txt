@@ -3,14 +3,14 @@ file(GLOB_RECURSE KHO_UNIT_TESTS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} CONFIGURE_
 foreach(source ${KHO_UNIT_TESTS})
   get_filename_component(name ${source} NAME_WE)
   add_executable(unit_${name} ${source})
-  target_link_libraries(unit_${name} PRIVATE kho_flags kho_test_lib kho_node_core kho_client_core
+  target_link_libraries(unit_${name} PRIVATE kho_flags kho_test_lib kho_node_core kho_admin_core
     PkgConfig::JANSSON PkgConfig::CMOCKA m)
   # The benchmarks and the simulator define some of the same names, so no test may link both.
   if(source MATCHES "^bench/")
     target_link_libraries(unit_${name} PRIVATE $<TARGET_NAME_IF_EXISTS:kho_bench_lib>)
   endif()
   # A test of the upper layers may define stand-ins for the functions below, which take precedence.
-  if(source MATCHES "^client/(object|ops|http|agent|s3)/")
+  if(source MATCHES "^client/tools/(object|ops|http|agent|s3)/")
     target_link_libraries(unit_${name} PRIVATE kho_${CMAKE_MATCH_1})
     target_link_options(unit_${name} PRIVATE LINKER:--allow-multiple-definition)
   endif()
@@ -26,8 +26,8 @@ if(NOT KHO_COVERAGE)
 endif()
 
 # These test parts of a driver. The linker takes from an archive only the objects that a test uses.
-add_library(kho_test_driver STATIC $<TARGET_OBJECTS:kho_driver>)
-target_link_libraries(kho_test_driver PUBLIC kho_client_core kho_security PkgConfig::UV
+add_library(kho_test_driver STATIC $<TARGET_OBJECTS:kho_driver> $<TARGET_OBJECTS:kho_admin_api>)
+target_link_libraries(kho_test_driver PUBLIC kho_admin_core kho_security PkgConfig::UV
   PkgConfig::JANSSON Threads::Threads)
 foreach(name certs net resolver etcd_json named_options map_view preview_memory relay_channel)
   target_link_libraries(unit_${name}_test PRIVATE kho_test_driver)
@@ -42,8 +42,8 @@ target_link_options(unit_io_engine_test PRIVATE LINKER:--wrap=fsync LINKER:--wra
   LINKER:--wrap=pthread_create LINKER:--wrap=wait_policy_plan)
 
 # The backup job's core is compiled again with its deliberate bugs. Simulating years needs optimisation.
-kho_sources(backup_core ${PROJECT_SOURCE_DIR}/client/agent/backup/core)
-add_library(kho_test_backup_sim OBJECT client/agent/backup/job_sim.c ${backup_core})
+kho_sources(backup_core ${PROJECT_SOURCE_DIR}/client/tools/agent/backup/core)
+add_library(kho_test_backup_sim OBJECT client/tools/agent/backup/job_sim.c ${backup_core})
 target_compile_options(kho_test_backup_sim PRIVATE -O2
   PUBLIC -include ${PROJECT_SOURCE_DIR}/tests/mutation/backup_bugs.h)
 target_link_libraries(kho_test_backup_sim PRIVATE kho_flags)

@@ -15,9 +15,9 @@
 
 #include <internal/api/event.h>
 
-#include "client/lib/admin/verify.h"
 #include "client/lib/api/async.h"
 #include "client/lib/api/queue_internal.h"
+#include "client/lib/control/verify.h"
 #include "client/lib/rpc/cause.h"
 
 enum { DETAIL_PEERS_MAX = 6, DETAIL_SIZE = 2048 };

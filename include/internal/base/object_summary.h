@@ -1,7 +1,7 @@
 /* object_summary.h: the part of an object's head that a node returns for a look-up.
  *
- * The *summary* of a head (client/object/head.h) is its fixed fields, its metadata and its runs.
- * That is all of it except the data of a small object, which comes last. */
+ * The *summary* of a head (client/lib/object/head.h) is its fixed fields, its metadata and its
+ * runs. That is all of it except the data of a small object, which comes last. */
 #ifndef KHO_INTERNAL_BASE_OBJECT_SUMMARY_H
 #define KHO_INTERNAL_BASE_OBJECT_SUMMARY_H
 

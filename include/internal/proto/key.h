@@ -86,10 +86,10 @@ static inline size_t key_placement_len(uint16_t separator, const void *key, size
     return end != NULL ? (size_t)(end - (const char *)key) : key_len;
 }
 
-/* In a collection of objects (client/object/key.h), the key of a head is the object's name, which
- * never contains the byte FF. The key of an upload's marker is the name, the separator, FF and the
- * upload's id. The keys of its parts and chunks begin with that of its marker. These are the
- * numbers of bytes after the name. */
+/* In a collection of objects (client/lib/object/key.h), the key of a head is the object's name,
+ * which never contains the byte FF. The key of an upload's marker is the name, the separator, FF
+ * and the upload's id. The keys of its parts and chunks begin with that of its marker. These are
+ * the numbers of bytes after the name. */
 enum { OBJECT_KEY_MARKER_SUFFIX = 2 + 16, OBJECT_KEY_PART_SUFFIX = OBJECT_KEY_MARKER_SUFFIX + 2 };
 
 /* Returns the length of the name of the object to which the key belongs. */
@@ -100,7 +100,7 @@ static inline size_t object_key_name_len(const void *key, size_t key_len)
 }
 
 /* Returns true if such a record would replace an object with a value that cannot be a head, because
- * it lacks the magic of client/object/head.h. */
+ * it lacks the magic of client/lib/object/head.h. */
 static inline bool object_rejects(const void *key, size_t key_len, const void *value, size_t len)
 {
     return (len < 4 || memcmp(value, "khoO", 4) != 0) &&

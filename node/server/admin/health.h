@@ -4,7 +4,7 @@
  * statistics once per second and whenever a client requests them. It writes one log line when a
  * condition starts and one when it ends. `kho status` derives a node's state from the same
  * statistics. To add a condition, add its statistic to KHO_STATS, and a row to the tables in
- * health.c, client/lib/admin/health.c and client/ops/cluster/node_conditions.c.
+ * health.c, client/admin/cluster/health.c and client/tools/ops/cluster/node_conditions.c.
  *
  * Nodes do not talk to each other, so a shard learns the cluster's time and epoch from its clients.
  * That information affects only statistics and log lines, never the response to a request. */

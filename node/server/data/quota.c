@@ -5,7 +5,7 @@
  * are not yet durable are not counted, so the quota can be exceeded by their size.
  *
  * An object lies on one shard, so in a collection of objects, each shard allows the whole quota.
- * The writers check the sum of all shards (client/object/quota.h).
+ * The writers check the sum of all shards (client/lib/object/quota.h).
  *
  * The quota stops new values. Deletes must continue, because they free the space. So must the
  * writes that replicate an existing value: copies, attested rewrites and those of admins are

@@ -3,9 +3,9 @@
  * without failures must succeed. */
 #include "tests/failure/stories/stories.h"
 
-#include "client/lib/admin/bootstrap_spec.h"
-#include "client/lib/client.h"
-#include "client/ops/format/format.h"
+#include "client/admin/calls.h"
+#include "client/admin/cluster/bootstrap_spec.h"
+#include "client/tools/ops/format/format.h"
 
 #include <errno.h>
 #include <internal/proto/map.h>

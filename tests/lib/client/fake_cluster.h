@@ -3,7 +3,7 @@
 #ifndef KHO_TESTS_LIB_CLIENT_FAKE_CLUSTER_H
 #define KHO_TESTS_LIB_CLIENT_FAKE_CLUSTER_H
 
-#include "client/lib/client.h"
+#include "client/admin/calls.h"
 #include "tests/lib/client/fake_node.h"
 
 /* --- Heap ------------------------------------------------------------------------------------- */

@@ -9,8 +9,8 @@
 
 #include <lz4.h>
 
+#include "client/admin/calls.h"
 #include "client/lib/base/context.h"
-#include "client/lib/client.h"
 #include "client/lib/rpc/routing.h"
 #include "tests/lib/unit.h"
 

@@ -5,7 +5,7 @@
 
 #include <string.h>
 
-#include "client/s3/protocol/signature.h"
+#include "client/tools/s3/protocol/signature.h"
 
 #define EXAMPLE_NAME   "AKIAIOSFODNN7EXAMPLE"
 #define EXAMPLE_SECRET "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY"

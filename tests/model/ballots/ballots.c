@@ -43,7 +43,7 @@
  *
  * - node/store/: promises, fences, the promise mark, and which writes are accepted;
  * - client/lib/kv/: writes, reads, rewrites and verdicts;
- * - client/lib/reconcile/ and client/lib/repair/: copies, discards, and fences for repaired
+ * - client/lib/reconcile/ and client/admin/repair/: copies, discards, and fences for repaired
  * replicas;
  * - client/lib/feed/: rounds and cursors. */
 #include "tests/model/ballots/ballots.h"

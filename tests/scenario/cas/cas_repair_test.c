@@ -2,7 +2,7 @@
  * versions, pass on the promises, and record what makes a feed cursor invalid (R8, R9). */
 #include "tests/scenario/cas/cas_story.h"
 
-#include "client/lib/repair/repair_state.h"
+#include "client/admin/repair/repair_state.h"
 
 #include <errno.h>
 #include <internal/proto/wire_codec.h>

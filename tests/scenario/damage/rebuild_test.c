@@ -2,7 +2,7 @@
  * across no others (R2). */
 #include "tests/scenario/lib/story.h"
 
-#include "client/lib/repair/repair_state.h"
+#include "client/admin/repair/repair_state.h"
 
 enum { TARGET = 1, BATCH = 100, CHANGES = 10, VALUE_MAX = 5000 };
 

@@ -2,7 +2,7 @@
  * copied the records to it (R2, R5). Each partition has one replica, so no other hides a loss. */
 #include "tests/scenario/lib/story.h"
 
-#include "client/lib/repair/repair_state.h"
+#include "client/admin/repair/repair_state.h"
 
 enum { RECORDS = 40, JOINER = 3 };
 

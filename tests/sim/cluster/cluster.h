@@ -7,7 +7,7 @@
 #ifndef KHO_TESTS_SIM_CLUSTER_CLUSTER_H
 #define KHO_TESTS_SIM_CLUSTER_CLUSTER_H
 
-#include "client/lib/client.h"
+#include "client/admin/calls.h"
 #include "node/shard.h"
 #include "tests/lib/fake_cipher.h"
 #include "tests/sim/cluster/etcd.h"

@@ -137,7 +137,7 @@ def test_every_help_fits_in_80_columns_and_has_an_example():
     assert ("Exit codes" in overview and "1  no such record or grant" in overview and
             "7  no such collection or node" in overview), "help lists the exit codes"
     commands = re.findall(r"^  ([a-z-]+(?: [a-z-]+)?)(?:  |$)", overview.split("\nOther:")[0], re.M)
-    assert len(commands) == Path(ROOT, "client/cli/common/commands.h").read_text().count("X(command_"), \
+    assert len(commands) == Path(ROOT, "client/tools/cli/common/commands.h").read_text().count("X(command_"), \
         "help lists all commands: %s" % commands
     for topic in ["commands", "options", "collection", "trash", "cluster", "node", "cert", "local"] + commands:
         text = run(KHO, "help", *topic.split()).out.decode()

@@ -21,7 +21,7 @@ def table(page, heading):
 
 
 def test_the_table_has_every_exit_code():
-    codes = re.findall(r"^ +EXIT_\w+(?: = (\d+))?", read("client/program/exit_code.h"), re.M)
+    codes = re.findall(r"^ +EXIT_\w+(?: = (\d+))?", read("client/tools/program/exit_code.h"), re.M)
     assert [row[0] for row in table("cli.md", "Exit codes")] == codes
 
 

@@ -57,7 +57,7 @@ def help_of(command):
 @pytest.fixture(scope="module")
 def commands():
     """The commands of kho come from the source, so that they do not depend on the help's layout."""
-    commands = {words for file in glob.glob(ROOT + "/client/cli/**/*.c", recursive=True)
+    commands = {words for file in glob.glob(ROOT + "/client/tools/cli/**/*.c", recursive=True)
                 for words in re.findall(r'\.words = "([^"]+)"', read(file))}
     assert {"put", "node set-address"} <= commands, "the commands are found in the source: %s" % commands
     return commands
@@ -89,7 +89,7 @@ def test_bash_completes_every_command_and_option_of_kho(commands):
 
 
 def test_page_and_completion_of_kho_agent_have_every_job_and_option():
-    with open(ROOT + "/client/agent/main.c", encoding="utf-8") as source:
+    with open(ROOT + "/client/tools/agent/main.c", encoding="utf-8") as source:
         jobs = set(re.findall(r"&(\w+)_job\b", source.read()))
     page = man_page("client/dist/man/kho-agent.8.scd", AGENT)
     completion = ("client/dist/kho-agent.bash-completion", "_kho_agent", AGENT)

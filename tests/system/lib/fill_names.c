@@ -4,7 +4,7 @@
 #include <errno.h>
 #include <stdio.h>
 
-#include "client/ops/cluster/names.h"
+#include "client/tools/ops/cluster/names.h"
 
 int main(int argc, char **argv)
 {

@@ -1,6 +1,6 @@
 """Writes and examines the records of a collection of objects through the Python binding.
 
-It follows the formats in client/object/key.h and head.h, and shares no code with the product. Tests
+It follows the formats in client/lib/object/key.h and head.h, and shares no code with the product. Tests
 that use it are marked `unsanitized`, because Python cannot load an instrumented libkho.
 """
 

@@ -9,8 +9,8 @@
 
 #include <uv.h>
 
-#include "client/ops/cluster/collection.h"
-#include "client/ops/copy/remote.h"
+#include "client/tools/ops/cluster/collection.h"
+#include "client/tools/ops/copy/remote.h"
 
 enum { STALL_MS = 3000 }; /* longer than one refresh of the map waits */
 

@@ -51,7 +51,7 @@ def test_the_guide_is_derived_from_the_table(settings):
 def test_every_row_has_its_texts_in_both_languages():
     table = health_codes.table()
     for name, rows in table.items():
-        source = Path(ROOT, "client/ops/health/codes", name + ".def").read_text("utf-8")
+        source = Path(ROOT, "client/tools/ops/health/codes", name + ".def").read_text("utf-8")
         assert set(rows) == set(re.findall(r"^[A-Z]+\((\w+),", source, re.M)), "no row is incomplete or unused"
         for code, row in rows.items():
             english, vietnamese = row.get("summary") or row["text"]

@@ -163,9 +163,9 @@ def test_local_cluster_starts_and_stops_a_monitor(cluster):
     local_port = cluster.port("monitor")
     assert "http://127.0.0.1:%d/" % local_port in printed, "the URL is printed: " + printed
     wait_for_health(local_port, "healthy", 200)
-    for name in os.listdir(os.path.join(ROOT, "client/agent/monitor/page")):
+    for name in os.listdir(os.path.join(ROOT, "client/tools/agent/monitor/page")):
         response = request(local_port, "/" + name.removesuffix("index.html"))
-        assert response.text == source("client/agent/monitor/page/" + name), name + " is served unchanged"
+        assert response.text == source("client/tools/agent/monitor/page/" + name), name + " is served unchanged"
         assert ("default-src 'none'" in response.getheader("Content-Security-Policy") and
                 response.getheader("X-Content-Type-Options") == "nosniff"), "the security headers are set"
     result = run(AGENT, "--dir", cluster.dir, "monitor", "--listen", "127.0.0.1:%d" % local_port, expect=6)

@@ -23,7 +23,7 @@ pytestmark = pytest.mark.unsanitized
 
 FILES = {"": ("index.html", "text/html"), "page.css": ("page.css", "text/css"),
          **{name: (name, "text/javascript")
-            for name in os.listdir(os.path.join(ROOT, "client/agent/monitor/page")) if name.endswith(".js")}}
+            for name in os.listdir(os.path.join(ROOT, "client/tools/agent/monitor/page")) if name.endswith(".js")}}
 PREFIX = "/behind/a/proxy/"  # only relative URLs work here
 NOW, GIB = int(time.time() * 1000), 1 << 30
 FIVE = {"hn1": "hanoi", "hn2": "hanoi", "dn1": "danang", "dn2": "danang", "hcm1": "hcm"}
@@ -44,7 +44,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         code, kind, body = 204, "text/plain", ""
         if name in FILES:
             file, kind = FILES[name]
-            code, body = 200, source("client/agent/monitor/page/" + file)
+            code, body = 200, source("client/tools/agent/monitor/page/" + file)
         elif name == "codes.js":
             code, kind, body = 200, "text/javascript", self.server.codes
         elif name == "status.json":

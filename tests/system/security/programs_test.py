@@ -200,7 +200,7 @@ def test_https_monitor_withstands_bad_clients_and_uses_a_renewed_certificate(clu
     assert fetch(port, "/health", older) == "", "TLS 1.2 is refused"
     second = web_certificate("second")
     wait_for("the new certificate", lambda: fetch(port, "/health", second))
-    with open(ROOT + "/client/agent/monitor/page/text.js", encoding="utf-8") as source:
+    with open(ROOT + "/client/tools/agent/monitor/page/text.js", encoding="utf-8") as source:
         assert fetch(port, "/text.js", second) == source.read(), "a long response is complete"
     logged = [json.loads(line)["event"] for line in monitor.stop().out.splitlines()]
     assert "https_reloaded" in logged, "the reload is logged: %s" % logged

@@ -138,7 +138,7 @@ INTERFACES = commands, c, counters, python, go, java
 
 # --- Names that appear only in states that the tour does not reach ---
 
-PRODUCERS = "client/cli", "client/agent", "client/program", "client/s3", "node/daemon", "include/internal/program"
+PRODUCERS = "client/tools/cli", "client/tools/agent", "client/tools/program", "client/tools/s3", "node/daemon", "include/internal/program"
 JSON_CALL = r"\b(?:json_pack|json_object_set\w*|logger_event|job_report|add|ADD_\w+)\((?:\"(?:\\.|[^\"\\])*\"|[^;\"])*;"
 
 

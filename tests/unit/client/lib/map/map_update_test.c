@@ -1,8 +1,8 @@
 /* map_update_test.c: tests the result of a map update if another admin's newer map reaches the
  * nodes first. It also tests readmission, and an address change of the map authority, and calls
  * whose map is replaced while they wait. */
+#include "client/admin/repair/repair_state.h"
 #include "client/lib/map/map_update_internal.h"
-#include "client/lib/repair/repair_state.h"
 #include "tests/lib/client/fake_cluster.h"
 
 static uint64_t node_epoch(const struct fake_cluster *cluster, int node)

@@ -3,7 +3,7 @@
 #include <internal/base/family.h>
 #include <internal/proto/erasure.h>
 
-#include "client/lib/admin/dataset.h"
+#include "client/lib/control/dataset.h"
 #include "client/lib/map/map_draft.h"
 #include "client/lib/map/name_draft.h"
 #include "client/lib/map/names.h"

@@ -6,7 +6,7 @@
 
 #include <internal/base/address.h>
 
-#include "client/lib/admin/bootstrap_spec.h"
+#include "client/admin/cluster/bootstrap_spec.h"
 
 static const char *parsed(const char *text)
 {

@@ -1,9 +1,0 @@
-/* backup_job.h: the job of `kho-agent backup`. */
-#ifndef KHO_CLIENT_AGENT_BACKUP_BACKUP_JOB_H
-#define KHO_CLIENT_AGENT_BACKUP_BACKUP_JOB_H
-
-#include "client/program/job.h"
-
-extern const struct job_type backup_job;
-
-#endif

@@ -1,9 +1,0 @@
-/* receipts_job.h: the job that completes the open receipts in a directory. */
-#ifndef KHO_CLIENT_AGENT_RECEIPTS_RECEIPTS_JOB_H
-#define KHO_CLIENT_AGENT_RECEIPTS_RECEIPTS_JOB_H
-
-#include "client/program/job.h"
-
-extern const struct job_type receipts_job;
-
-#endif

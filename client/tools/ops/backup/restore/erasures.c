@@ -1,0 +1,440 @@
+/* erasures.c: see erasures.h.
+ *
+ * An item gets the ledgers of its records' data sets, from the backup and from the target. Entries
+ * are unsigned, so the plan also counts the live records that they would erase.
+ *
+ * Failure: a damaged ledger stops the restore, because erased records would return without it. */
+#include "client/tools/ops/backup/restore/erasures.h"
+
+#include <inttypes.h>
+
+#include <internal/base/base.h>
+#include <internal/base/clock.h>
+#include <internal/base/family.h>
+
+#include "client/tools/ops/backup/restore/distrust.h"
+#include "client/tools/ops/base/memory.h"
+#include "client/tools/ops/base/text.h"
+#include "client/tools/ops/erasure/forgery.h"
+#include "client/tools/ops/identity/former_names.h"
+
+static void note_dataset(uint64_t **datasets, size_t *count, uint64_t dataset)
+{
+    bool known = dataset == 0;
+    for (size_t i = 0; i < *count; i++)
+        known |= (*datasets)[i] == dataset;
+    if (!known)
+        *ARRAY_PUSH(*datasets, *count) = dataset;
+}
+
+/* Notes the present ids of the data sets in `more`, and frees that. */
+static void note_all(const struct inventory *inventory, struct datasets more, uint64_t **datasets,
+                     size_t *count)
+{
+    for (size_t i = 0; i < more.count; i++)
+        note_dataset(datasets, count, inventory_current(inventory, more.ids[i]));
+    free(more.ids);
+}
+
+/* Notes the data sets whose erasures concern the records of an item's point. */
+static void note_successors(const struct restore_plan *plan, const struct restore_item *item,
+                            uint64_t **datasets, size_t *count)
+{
+    const struct inventory *inventory = &plan->inventory;
+    const struct timeline *timeline = &inventory->timeline;
+    const struct sighting saved = inventory_sighting(inventory, item->chain.last);
+    note_all(inventory, timeline_successors(timeline, &saved), datasets, count);
+
+    /* If only a relative has distrusted erasures, the root's ledgers may have stayed behind. */
+    const uint64_t current = inventory_current(inventory, saved.dataset);
+    if (family_supersedes(current, inventory_last_of_line(inventory, saved.dataset)))
+        note_dataset(datasets, count, saved.dataset);
+
+    const char *asked = restore_asked_name(plan, item);
+    if (timeline_former_holders_apply(timeline, saved.dataset, asked, item->name))
+        note_all(inventory, timeline_former_holders(timeline, saved.dataset), datasets, count);
+}
+
+/* Returns the data set that the item's name has for it in the target, or 0. */
+static uint64_t dataset_joined(const struct restore_plan *plan, const struct restore_item *item)
+{
+    return ledger_dataset_for(plan->remote.connection, item->name, item->settings.dataset);
+}
+
+/* Returns true if the item's ledger omits those that the target has for this data set. */
+static bool omits(const struct restore_item *item, uint64_t dataset)
+{
+    return item->ledger_partial && family_reaches(dataset, item->settings.dataset);
+}
+
+static int load_saved(struct restore_plan *plan, struct restore_item *item, uint64_t dataset,
+                      struct ledger *ledger, struct ops_error *error)
+{
+    return item->trusted != NULL ? distrust_load_ledger(plan, item, dataset, ledger, error)
+                                 : inventory_load_ledger(&plan->inventory, dataset, ledger, error);
+}
+
+/* Works like ledger_count_at_stake() for the target's own entries, without loading the old ones. */
+static int count_forged(const struct restore_plan *plan, uint64_t dataset, uint64_t *count,
+                        struct ops_error *error)
+{
+    const struct kho_policy *target = &plan->inventory.heads[0].policy;
+    struct forgery_search search = {.connection = plan->remote.connection,
+                                    .observer = plan->options->observer};
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && i < target->collection_count; i++) {
+        const struct kho_collection_info *one = &target->collections[i];
+        if (family_reaches(dataset, one->dataset) && one->kind == KHO_COLLECTION_ORDINARY &&
+            one->state != KHO_COLLECTION_FILLING)
+            rc = forgery_check(&search, one, error);
+    }
+    *count += search.suppressed;
+    return rc;
+}
+
+/* Adds the data set's records to item->at_stake, if the restore adds or applies any entry. */
+static int count_at_stake(struct restore_plan *plan, struct restore_item *item, uint64_t dataset,
+                          struct ops_error *error)
+{
+    struct connection *connection = plan->remote.connection;
+    int adds = ledger_adds_to(&item->ledger, connection, dataset, error);
+    if (adds < 0 || (adds == 0 && !restore_creates(item)))
+        return adds;
+
+    /* If the backup adds entries, the count needs the whole union. Otherwise, the cheaper check of
+     * the target's recent entries is enough. */
+    int rc = item->ledger_partial && adds > 0
+                 ? ledger_load(&item->ledger, connection, dataset, error)
+                 : 0;
+    item->ledger_partial &= adds == 0;
+    if (item->ledger_partial)
+        rc = count_forged(plan, dataset, &item->at_stake, error);
+    else if (rc == 0)
+        rc = ledger_count_at_stake(&item->ledger, connection, dataset, &item->at_stake, error);
+    if (rc == 0 || adds > 0)
+        return rc;
+
+    /* The damage that prevents a listing may be the reason for the restore. A failed count is
+     * therefore only a warning, unless the backup adds entries, which could erase live records. */
+    ops_warn(plan->options->observer, "warning: forged erasures may go unnoticed: %s",
+             error->message);
+    return 0;
+}
+
+/* Entries are unsigned, so the admin must know what they would do to live records. */
+static int judge_ledger(struct restore_plan *plan, struct restore_item *item,
+                        struct ops_error *error)
+{
+    const struct inventory *inventory = &plan->inventory;
+    struct connection *connection = plan->remote.connection;
+    uint64_t own = item->settings.dataset, left_out = 0;
+
+    /* The restored collection joins the data set that its name has in the target. If that is
+     * another one, the ledger can erase its records too. */
+    uint64_t named = restore_creates(item) ? dataset_joined(plan, item) : 0;
+    int rc = own != 0 ? count_at_stake(plan, item, own, error) : 0;
+    if (rc == 0 && named != 0 && named != own)
+        rc = count_at_stake(plan, item, named, error);
+
+    /* The remaining checks are about what the ledger keeps out of a copy. With a trusted point, the
+     * admin has already chosen which entries count. */
+    if (rc != 0 || item->action != RESTORE_COPY || plan->options->trusted_point != 0)
+        return rc;
+
+    /* If the target lacks the collection, only the backup's own records can reveal a forged
+     * entry. */
+    uint64_t source = inventory_current(inventory, item->chain.point.dataset);
+    const struct kho_collection_info *original =
+        policy_current(&plan->inventory.heads[0].policy, source);
+    if (original == NULL && item->at_stake == 0)
+        item->at_stake = inventory_count_at_stake(inventory, source, item->settings.objects,
+                                                  connection->target.lanes);
+
+    /* A copy beside its original destroys nothing, so a warning is enough. */
+    if (original != NULL && source != own && source != named) {
+        struct forgery_search search = {.connection = connection};
+        int checked;
+
+        /* The entries that the target has missed erase the original's records too. */
+        if (item->ledger_partial || item->lost.older > 0)
+            checked = forgery_check(&search, original, error);
+        else
+            checked = ledger_count_suppressed(&item->ledger, connection, original->name,
+                                              &search.suppressed, error);
+        if (checked < 0)
+            ops_warn(plan->options->observer,
+                     "warning: the ledger was not checked for forged entries: %s", error->message);
+        left_out = search.suppressed;
+    }
+
+    if (left_out > 0)
+        ops_incomplete(plan->options->observer,
+                       "warning: the ledger keeps %" PRIu64
+                       " live record%s out of the copy; " LEDGER_ADVICE,
+                       left_out, plural(left_out));
+
+    /* The backup knows a later data set of this line, which an admin has begun by distrusting
+     * erasures (R14.15). The target still has the earlier one. */
+    if (item->trusted == NULL && inventory_last_of_line(inventory, source) != source)
+        ops_warn(plan->options->observer,
+                 "warning: an admin has distrusted erasures of %s that this cluster still applies; "
+                 "see --distrust-erasures-after",
+                 item->name);
+    return 0;
+}
+
+/* Loads the ledgers of each data set that the item's records have belonged to, or will join. */
+static int load_ledgers(struct restore_plan *plan, struct restore_item *item, struct ledger *ledger,
+                        struct ops_error *error)
+{
+    const struct inventory *inventory = &plan->inventory;
+    struct connection *connection = plan->remote.connection;
+    uint64_t *datasets = NULL;
+    size_t count = 0;
+    uint64_t named = dataset_joined(plan, item);
+
+    /* Ledgers grow for ever, so those in the target are left out if no collection will be filled,
+     * unless erasures are distrusted or the name has another data set. A mere plan needs them too
+     * if a forged entry would make the restore refuse, because the quick check can miss that. */
+    const struct restore_options *options = plan->options;
+    bool is_dispensable = options->keys_only || (options->plan_only && options->accept_erasures);
+    item->ledger_partial =
+        is_dispensable && item->trusted == NULL && (named == 0 || named == item->settings.dataset);
+
+    note_dataset(&datasets, &count, item->settings.dataset);
+    if (item->chain.last != NULL) {
+        note_dataset(&datasets, &count, named);
+        note_successors(plan, item, &datasets, &count);
+    }
+
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && i < count; i++) {
+        /* If erasures are distrusted, the target's ledgers may have the thief's entries. For the
+         * item's family of data sets, only the saved ones count then. */
+        bool distrusted = item->trusted != NULL && family_akin(datasets[i], item->settings.dataset);
+        if (!distrusted && !omits(item, datasets[i]))
+            rc = ledger_load(ledger, connection, datasets[i], error);
+        if (rc == 0)
+            rc = load_saved(plan, item, datasets[i], ledger, error);
+
+        /* Entries may have been refused because they are ahead of this machine's clock. That clock
+         * may be slow, so they are loaded once more with the cluster's time as the limit. */
+        if (rc == 0 && ledger->refused > 0 && ledger->date_ms == 0) {
+            ledger->date_ms = kho_max(connection_date_ms(connection), wall_clock_ms());
+            ledger->refused = 0;
+            rc = load_saved(plan, item, datasets[i], ledger, error);
+        }
+    }
+
+    /* No collection is created for these, so only its ledger can show the name of a copy. */
+    if (item->action == RESTORE_DROPPED || item->action == RESTORE_OMITTED ||
+        item->action == RESTORE_LEDGER || restore_lacks_backup(item))
+        inventory_name_ledger(inventory, item->settings.dataset, ledger);
+    if (ledger->refused > 0)
+        ops_incomplete(
+            plan->options->observer,
+            "warning: %zu entries in the ledger of %s are invalid or dated in the future, and "
+            "are ignored; check the clocks",
+            ledger->refused, item->name);
+    free(datasets);
+    return rc;
+}
+
+/* Returns true if the target accepts some saved policy of this cluster. */
+static bool has_genuine_policy(const struct inventory *inventory, const uint8_t *cluster)
+{
+    for (size_t i = 0; i < inventory->source_count; i++) {
+        const struct policy_source *source = &inventory->sources[i];
+        if (source->refusal == NULL && memcmp(source->cluster, cluster, 16) == 0)
+            return true;
+    }
+    return false;
+}
+
+/* Fails if the records would get the erasures of a collection that may be unrelated. */
+static int check_successor(const struct restore_plan *plan, const struct restore_item *item,
+                           struct ops_error *error)
+{
+    const struct timeline *timeline = &plan->inventory.timeline;
+    const struct point *point = &item->chain.point;
+    if (item->action != RESTORE_COPY || plan->options->accept_erasures)
+        return 0;
+
+    /* A copy that leaves its family follows its original. */
+    const struct sighting *later = timeline_doubtful_successor(timeline, point->dataset);
+    if (later == NULL && !family_akin(item->settings.dataset, point->dataset))
+        later = timeline_doubtful_successor(
+            timeline, lost_erasures_root_of(&plan->inventory, point->dataset));
+    if (later == NULL)
+        return 0;
+
+    /* Somebody with a revoked key must not be able to block a restore by forging a backup. */
+    if (has_genuine_policy(&plan->inventory, point->cluster) &&
+        !has_genuine_policy(&plan->inventory, later->collection.cluster))
+        return 0;
+
+    /* An admin who restores into that collection joins the two on purpose, but may not know that
+     * it has had erasures. A restore of single keys names those that it leaves out. */
+    const struct connection *connection = plan->remote.connection;
+    const uint64_t named = dataset_joined(plan, item);
+    if (family_same_line(named, timeline_last_successor(timeline, point->dataset)) &&
+        (plan->options->keys_only || ledger_find(connection, named, 0) == NULL))
+        return 0;
+
+    ops_fail(error, OPS_EUSAGE,
+             "nothing was restored, because point %u of %s is of a collection that was lost with "
+             "its cluster, and another cluster has since backed up another collection as %s",
+             point->number, point->collection, later->name);
+    ops_detail(error, "if that one continues it, add --accept-erasures to apply its erasures too");
+    ops_detail(error, "if it is unrelated, add --accept-erased, and restore this point under a new "
+                      "name with --as");
+    return OPS_EUSAGE;
+}
+
+/* Returns true if the target or a saved ledger is of another cluster than this one. */
+static bool meets_other_cluster(const struct inventory *inventory, const uint8_t cluster[16])
+{
+    bool meets = memcmp(inventory->heads[0].cluster, cluster, 16) != 0;
+    for (size_t i = 0; i < inventory->catalog.count; i++)
+        meets |= inventory->points[i].header.kind == KHO_COLLECTION_LEDGER &&
+                 memcmp(inventory->points[i].header.cluster, cluster, 16) != 0;
+    return meets;
+}
+
+/* Fails if the point's cluster has stored a key again without knowing of its erasure, as after a
+ * failover that has lost that. The record may then be the erased one (R14.19). */
+static int check_proof(struct restore_plan *plan, const struct restore_item *item,
+                       struct ops_error *error)
+{
+    const struct inventory *inventory = &plan->inventory;
+    const struct point *point = &item->chain.point;
+    struct connection *connection = plan->remote.connection;
+    if (item->action != RESTORE_COPY || plan->options->accept_erased || item->ledger.count == 0 ||
+        !meets_other_cluster(inventory, point->cluster))
+        return 0;
+
+    struct ledger known = {.date_ms = item->ledger.date_ms};
+    struct inventory_unproven found = {.count = 0};
+    int rc = 0;
+    inventory_load_known(inventory, point->cluster, &known);
+    if (memcmp(inventory->heads[0].cluster, point->cluster, sizeof point->cluster) == 0)
+        rc = ledger_load(&known, connection, inventory_current(inventory, point->dataset), error);
+    if (rc == 0 && ledger_count_beyond(&item->ledger, &known) > 0)
+        rc = inventory_find_unproven(inventory, &item->chain, &item->ledger, &known,
+                                     item->settings.objects, connection->target.lanes, &found,
+                                     error);
+    ledger_fini(&known);
+    if (rc != 0 || found.count == 0)
+        return rc;
+
+    ops_fail(
+        error, OPS_EUSAGE,
+        "nothing was restored, because point %u of %s has %" PRIu64 " erased key%s that its "
+        "cluster has stored again without knowing of the erasure; restore an earlier point, or "
+        "add --accept-erased, and then erase each person who has not registered again",
+        point->number, point->collection, found.count, plural(found.count));
+    for (size_t i = 0; i < kho_min(found.count, INVENTORY_NAMED_MAX); i++)
+        ops_detail(error, "erased key: %s", found.keys[i].text);
+    return OPS_EUSAGE;
+}
+
+int erasures_plan(struct restore_plan *plan, struct ops_error *error)
+{
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && i < plan->item_count; i++) {
+        struct restore_item *item = &plan->items[i];
+        if (item->settings.kind != KHO_COLLECTION_ORDINARY)
+            continue;
+
+        /* A missing ledger must not stop the whole restore if its collection gets no records. */
+        plan->inventory.accepts_erased = plan->options->accept_erased || !restore_creates(item);
+        rc = check_successor(plan, item, error);
+        if (rc == 0)
+            rc = load_ledgers(plan, item, &item->ledger, error);
+        plan->inventory.accepts_erased = plan->options->accept_erased;
+
+        if (rc == 0)
+            rc = check_proof(plan, item, error);
+        if (rc == 0)
+            rc = judge_ledger(plan, item, error);
+        item->at_stake = kho_max(item->at_stake, item->lost.older);
+    }
+    return rc;
+}
+
+static int refuse_newer(const struct restore_plan *plan, const struct restore_item *item,
+                        struct ops_error *error)
+{
+    const struct lost_erasures *lost = &item->lost;
+    ops_fail(
+        error, OPS_EUSAGE,
+        "nothing was restored, because the backup has erasures of %s that this cluster has "
+        "missed, and it has stored %" PRIu64 " record%s under their keys since; add "
+        "--accept-erasures to erase all these keys, or add %s--accept-erased to keep the newer "
+        "records as new registrations",
+        restore_asked_name(plan, item), lost->newer, plural(lost->newer),
+        lost->older > 0 ? "both that and " : "");
+    for (size_t i = 0; i < lost->named_count; i++)
+        ops_detail(error, "erased key%s: %s", lost->is_newer[i] ? ", stored again" : "",
+                   lost->named[i].text);
+    return OPS_EUSAGE;
+}
+
+int erasures_plan_lost(struct restore_plan *plan, struct ops_error *error)
+{
+    const struct restore_options *options = plan->options;
+    int rc = 0;
+
+    /* The plan of the item's own ledger refuses a missing one, if that matters. */
+    plan->inventory.accepts_erased = true;
+    for (struct restore_item *item = plan->items; rc == 0 && item < plan->items + plan->item_count;
+         item++) {
+        const uint64_t dataset = item->settings.dataset;
+        bool is_first = item->settings.kind == KHO_COLLECTION_ORDINARY && dataset != 0;
+        for (const struct restore_item *earlier = plan->items; earlier < item; earlier++)
+            is_first &= !family_same(earlier->lost.dataset, dataset);
+        if (!is_first)
+            continue;
+
+        uint64_t restored = options->keys_only ? 0 : dataset;
+        for (const struct restore_item *other = item; other < plan->items + plan->item_count;
+             other++)
+            if (family_is_root(other->settings.dataset) &&
+                family_is_copy(dataset, other->settings.dataset))
+                restored = other->settings.dataset;
+
+        const uint64_t named = restore_creates(item) ? dataset_joined(plan, item) : 0;
+        item->lost.namesake = family_akin(named, dataset) ? 0 : named;
+        const uint64_t saved = inventory_current(&plan->inventory, item->chain.point.dataset);
+        if (named == dataset && family_is_root(dataset) && item->chain.last != NULL &&
+            !family_akin(saved, dataset))
+            item->lost.predecessor = saved;
+
+        /* The same holds for a copy that joins a namesake, unless the timeline has both. */
+        const uint64_t saved_root = lost_erasures_root_of(&plan->inventory, saved);
+        const uint64_t root = ledger_root_of(&plan->inventory.heads[0].policy, dataset);
+        if (item->action == RESTORE_COPY && root != dataset && !family_akin(saved, dataset) &&
+            (inventory_latest(&plan->inventory, root) == NULL ||
+             timeline_last_of(&plan->inventory.timeline, saved_root) == NULL))
+            item->lost.predecessor = saved_root;
+
+        /* The first question is whether the two collections are of the same people. */
+        rc = check_successor(plan, item, error);
+        if (rc == 0)
+            rc = lost_erasures_find(&item->lost, &plan->inventory, plan->remote.connection, dataset,
+                                    restored, options->accept_erased, error);
+        if (rc == 0 && item->lost.newer > 0 && !options->accept_erasures && !options->accept_erased)
+            rc = refuse_newer(plan, item, error);
+        if (options->keys_only)
+            item->at_stake = item->lost.older;
+    }
+    plan->inventory.accepts_erased = options->accept_erased;
+    return rc;
+}
+
+int erasures_load_for_keys(struct restore_plan *plan, struct ledger *ledger,
+                           struct ops_error *error)
+{
+    KHO_ASSERT(plan->options->keys_only);
+    return load_ledgers(plan, &plan->items[0], ledger, error);
+}

@@ -1,0 +1,22 @@
+/* erasures.h: finds the erasures that a restore must obey. Each function returns 0, or an error of
+ * the catalog or the cluster. */
+#ifndef KHO_CLIENT_TOOLS_OPS_BACKUP_RESTORE_ERASURES_H
+#define KHO_CLIENT_TOOLS_OPS_BACKUP_RESTORE_ERASURES_H
+
+#include "client/tools/ops/backup/restore/restore_plan.h"
+
+/* Loads the ledger that the restore will store for each item, and sets the item's `at_stake`.
+ * Without `accept_erasures`, it returns OPS_EUSAGE if an item has a doubtful successor
+ * (identity.h). */
+int erasures_plan(struct restore_plan *plan, struct ops_error *error);
+
+/* Sets `lost` in the first item of each family, and raises its `at_stake`. Returns OPS_EUSAGE if
+ * the target has stored such keys again, unless `accept_erasures` or `accept_erased` is set. */
+int erasures_plan_lost(struct restore_plan *plan, struct ops_error *error);
+
+/* For a plan with `keys_only`, whose item has an empty ledger. Adds the erasures that concern the
+ * chain to `ledger`, except for those in the live collection's own ledgers. */
+int erasures_load_for_keys(struct restore_plan *plan, struct ledger *ledger,
+                           struct ops_error *error);
+
+#endif

@@ -1,0 +1,68 @@
+/* reserved.c: see reserved.h. */
+#include "client/tools/ops/cluster/reserved.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+const char *const health_targets[] = {"1", "2", "3", "4", "more"};
+const char *const health_directories[] = {"1", "2", "3", "4", "5", "6", "7", "8"};
+
+const char *health_key(const char *prefix, const char *collection, char ret_key[HEALTH_KEY_SIZE])
+{
+    snprintf(ret_key, HEALTH_KEY_SIZE, "%s%s", prefix, collection);
+    return ret_key;
+}
+
+bool collection_is_reserved(const char *name)
+{
+    return strncmp(name, "kho.", strlen("kho.")) == 0;
+}
+
+bool collection_is_volatile(const char *name)
+{
+    return strcmp(name, HEALTH_COLLECTION) == 0 || strcmp(name, MIRROR_COLLECTION) == 0;
+}
+
+int reserved_check(const char *name, struct ops_error *error)
+{
+    if (!collection_is_reserved(name))
+        return 0;
+    return ops_fail(error, OPS_EUSAGE,
+                    "%s: collections whose names start with 'kho.' are reserved for kho itself, "
+                    "and can only be read; use another name",
+                    name);
+}
+
+struct kho_item reserved_item(const char *key, const char *value)
+{
+    return (struct kho_item){.key = key,
+                             .key_len = strlen(key),
+                             .value = value,
+                             .value_len = value != NULL ? strlen(value) : 0};
+}
+
+int reserved_put(struct connection *connection, const char *key, char *value)
+{
+    const struct kho_item item = reserved_item(key, value);
+    int rc = KHO_ENOCOLLECTION;
+    if (connection_has_collection(connection, HEALTH_COLLECTION))
+        rc = kho_put(connection->client, HEALTH_COLLECTION, &item, 1, connection->deadline_ms, NULL,
+                     NULL, NULL);
+    free(value);
+    return rc;
+}
+
+static void stored_cb(struct kho *client, const struct kho_result *results, size_t count, void *arg)
+{
+    (void)count;
+    waited_status_cb(client, results->status, arg);
+}
+
+int reserved_store(struct connection *connection, const char *key, const char *value)
+{
+    const struct kho_item item = reserved_item(key, value);
+    struct waited_status waited = {.done = false};
+    int rc = kho_put(connection->client, HEALTH_COLLECTION, &item, 1, connection->deadline_ms,
+                     stored_cb, &waited, NULL);
+    return connection_await(connection, rc, &waited);
+}

@@ -1,0 +1,17 @@
+/* oversized.h: finds out whether a node is short of room because of a single partition.
+ *
+ * A group, like an object, lies in one partition. If most keys of a collection have the same
+ * prefix, the few replicas of that partition fill up, and further nodes do not relieve them. */
+#ifndef KHO_CLIENT_TOOLS_OPS_HEALTH_OVERSIZED_H
+#define KHO_CLIENT_TOOLS_OPS_HEALTH_OVERSIZED_H
+
+#include "client/tools/ops/health/snapshot.h"
+
+/* Advises on a finding that its node is short of memory, if `of_memory` is set, or of disk space.
+ * The remedy is REMEDY_split_partition if one partition is the cause, and otherwise the usual one.
+ */
+void oversized_advise(const struct snapshot *snapshot, struct finding *finding, bool of_memory);
+/* Adds a warning that names the collection, if some finding has got REMEDY_split_partition. */
+void oversized_warn(struct snapshot *snapshot);
+
+#endif

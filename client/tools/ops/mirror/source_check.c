@@ -1,0 +1,167 @@
+/* source_check.c: see source_check.h. Each source is asked once, for all of its copies.
+ *
+ * The stored map is not verified here, because a source with another CA can be promoted too. */
+#include "client/tools/ops/mirror/source_check.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "client/tools/ops/base/escape.h"
+#include "client/tools/ops/base/memory.h"
+#include "client/tools/ops/policy/policy.h"
+
+/* What the target knows of one source. */
+struct source {
+    const uint8_t *cluster;
+    struct kho_policy policy; /* of the newest stored map; empty if there is none */
+    char *seeds;              /* the addresses in that map, or NULL */
+    uint64_t epoch;
+};
+
+static bool is_copy_of(const struct promotion_copy *copy, const uint8_t *cluster)
+{
+    return memcmp(copy->claim.state.source, cluster, sizeof copy->claim.state.source) == 0;
+}
+
+/* Returns the addresses of a map's nodes, as --cluster takes them. The caller frees them. */
+static char *seeds_of(const struct kho_map *map)
+{
+    char *seeds = ops_copy(NULL, 0);
+    for (uint32_t i = 0; i < map->node_count; i++) {
+        struct kho_map_node node;
+        kho_map_node(map, i, &node);
+        const bool is_ipv6 = strchr(node.address, ':') != NULL;
+        char *longer = ops_format("%s%s%s%s%s:%u", seeds, i > 0 ? "," : "", is_ipv6 ? "[" : "",
+                                  node.address, is_ipv6 ? "]" : "", node.port);
+        free(seeds);
+        seeds = longer;
+    }
+    return seeds;
+}
+
+/* Reads the newest of the maps that are stored with the source's copies. */
+static int source_load(struct source *source, const struct promotion *promotion,
+                       struct ops_error *error)
+{
+    for (size_t i = 0; i < promotion->copy_count; i++) {
+        const struct promotion_copy *copy = &promotion->copies[i];
+        struct policy_source stored = {0};
+        struct kho_policy policy = {0};
+        struct kho_map map;
+        if (!is_copy_of(copy, source->cluster))
+            continue;
+
+        int rc = mirror_load_map(&copy->claim, &stored);
+        if (rc != 0)
+            return mirror_claim_fail(&copy->claim, rc, error);
+
+        if (stored.len > 0 && kho_map_decode(stored.bytes, stored.len, &map) == 0 &&
+            map.epoch > source->epoch && policy_from_map(stored.bytes, stored.len, &policy) == 0) {
+            policy_fini(&source->policy);
+            free(source->seeds);
+            *source = (struct source){source->cluster, policy, seeds_of(&map), map.epoch};
+        }
+        free((void *)stored.bytes);
+    }
+    return 0;
+}
+
+/* Replaces the stored policy with the one that the source has now. Returns 0, or why it cannot. */
+static int source_ask(struct source *source, const struct connection *target,
+                      struct ops_error *error)
+{
+    if (source->seeds == NULL)
+        return ops_fail(error, KHO_EUNAVAILABLE, "the mirror has not stored its addresses");
+
+    /* The target's local directory and its etcd do not apply to the source. */
+    const struct target same_admin = {.seeds = source->seeds,
+                                      .certs = target_certs(&target->target),
+                                      .deadline_ms = target->deadline_ms};
+    struct connection *connection;
+    int rc = connection_create(&same_admin, &connection, error);
+    if (rc != 0)
+        return rc;
+
+    connection_refresh(connection);
+    const struct kho_map map = policy_map(connection);
+    if (memcmp(map.cluster, source->cluster, sizeof map.cluster) == 0) {
+        policy_fini(&source->policy);
+        source->policy = policy_of_cluster(connection);
+    } else {
+        rc = ops_fail(error, KHO_ECLUSTER, "another cluster responds at %s", source->seeds);
+    }
+    connection_close(connection);
+    return rc;
+}
+
+/* Returns the name of a copy whose original may take writes, or NULL. A collection that a stored
+ * policy lacks may have returned since, so only a `current` policy can show it as dropped. */
+static const char *find_in_service(const struct source *source, const struct promotion *promotion,
+                                   bool current)
+{
+    for (size_t i = 0; i < promotion->copy_count; i++) {
+        const struct promotion_copy *copy = &promotion->copies[i];
+        const struct kho_collection_info *original =
+            policy_current(&source->policy, copy->claim.dataset);
+        const bool in_service = original == NULL
+                                    ? !current
+                                    : original->state == KHO_COLLECTION_LIVE && !original->fenced;
+        if (in_service && is_copy_of(copy, source->cluster))
+            return copy->name;
+    }
+    return NULL;
+}
+
+static void source_judge(struct source *source, struct promotion *promotion)
+{
+    const struct promotion_options *options = promotion->options;
+    struct ops_error failure;
+    const char *unsynced = find_in_service(source, promotion, false);
+    const bool responds = source_ask(source, promotion->holder.target->connection, &failure) == 0;
+    const char *name = responds ? find_in_service(source, promotion, true) : unsynced;
+
+    if (name != NULL && responds) {
+        ops_fail(&promotion->refusal, OPS_EUSAGE,
+                 "the source is running and has not fenced %s, so both sites would take writes; "
+                 "first run 'kho cluster fence --cluster %s' and 'kho mirror sync'",
+                 name, shell_word(source->seeds).text);
+        ops_detail(&promotion->refusal, "if it is too damaged to be fenced, stop all of its nodes, "
+                                        "and add --accept-lost-source");
+    } else if (name != NULL && !options->source_is_lost) {
+        ops_fail(&promotion->refusal, OPS_EUSAGE,
+                 "the source cannot be asked, and is not known to have fenced %s; if it works, run "
+                 "'kho cluster fence' there and 'kho mirror sync', and if it is lost, add "
+                 "--accept-lost-source",
+                 name);
+        ops_detail(&promotion->refusal, "%s", failure.message);
+    } else if (name != NULL) {
+        ops_warn(options->observer,
+                 "warning: the source is not fenced; if it returns, run 'kho cluster fence' there "
+                 "at once, or its further writes will be lost");
+    } else if (unsynced != NULL) {
+        /* An admin who calls the source lost has given up the writes within the lag. */
+        (options->source_is_lost ? ops_warn : ops_incomplete)(
+            options->observer,
+            "warning: the mirror has not run since the source was fenced, so %s may lack the "
+            "last writes; 'kho mirror sync' copies them",
+            unsynced);
+    }
+}
+
+int source_check(struct promotion *promotion, struct ops_error *error)
+{
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && promotion->refusal.status == 0 && i < promotion->copy_count;
+         i++) {
+        struct source source = {.cluster = promotion->copies[i].claim.state.source};
+        bool is_first = true;
+        for (size_t k = 0; k < i; k++)
+            is_first &= !is_copy_of(&promotion->copies[k], source.cluster);
+
+        if (is_first && (rc = source_load(&source, promotion, error)) == 0)
+            source_judge(&source, promotion);
+        policy_fini(&source.policy);
+        free(source.seeds);
+    }
+    return rc;
+}
