@@ -119,7 +119,7 @@ struct workload {
     struct work_latest {
         struct kho_version version; /* the version of the last put that has ended, or zero */
         bool in_flight;
-    } * latest; /* the latest put of each own record; NULL unless overwrites are conditional */
+    } *latest; /* the latest put of each own record; NULL unless overwrites are conditional */
     struct write_sample *sample; /* of the writes that were acknowledged in PHASE_RUN */
     size_t sample_position;      /* where PHASE_READBACK continues */
 };

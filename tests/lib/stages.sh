@@ -142,11 +142,11 @@ scripts() {
 }
 
 stage_format() {
-    if command -v clang-format-14 >/dev/null; then
+    if command -v clang-format-22 >/dev/null; then
         find include node client bench tests -name '*.[ch]' -print0 |
-            xargs -0 -n 100 -P "$(job_count)" clang-format-14 --dry-run -Werror
+            xargs -0 -n 100 -P "$(job_count)" clang-format-22 --dry-run -Werror
     else
-        echo 'SKIPPED clang-format-14 is not installed, and other versions format differently'
+        echo 'SKIPPED clang-format-22 is not installed, and other versions format differently'
     fi
     scripts 'sh|bash' '[/ ](ba)?sh$' | xargs shellcheck --external-sources
     tests/lib/workflows

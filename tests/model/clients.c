@@ -59,7 +59,7 @@ static void phase_begin(const struct view *view, union copy *s, uint32_t op, uin
     s->clients.ops[op].phase = phase;
     for (uint32_t i = 0; i < view->node_count; i++) {
         struct replica *replica = replica_at(view, s, i);
-        replica->responded &= (uint8_t) ~(1u << op);
+        replica->responded &= (uint8_t)~(1u << op);
         replica->doubted &= replica->responded;
         replica->lower &= replica->responded;
     }

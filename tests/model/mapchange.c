@@ -121,10 +121,10 @@ static const char *const map_names[MAPS] = {
 static const uint8_t epochs[MAPS] = {0, 1, 2, 3, 3, 4, 5, 5};
 static const struct {
     uint8_t previous, current;
-} placements[MAPS] = {
-    [OLD_ALONE] = {OLD, OLD},       [JOINT] = {OLD, NEW},          [JOINT_RAISED] = {OLD, NEW},
-    [NEW_ALONE] = {NEW, NEW},       [CANCELLED] = {OLD, OLD},      [JOINT_OTHER] = {OLD, OTHER},
-    [OTHER_ALONE] = {OTHER, OTHER}, [OTHER_CANCELLED] = {OLD, OLD}};
+} placements[MAPS] = {[OLD_ALONE] = {OLD, OLD},       [JOINT] = {OLD, NEW},
+                      [JOINT_RAISED] = {OLD, NEW},    [NEW_ALONE] = {NEW, NEW},
+                      [CANCELLED] = {OLD, OLD},       [JOINT_OTHER] = {OLD, OTHER},
+                      [OTHER_ALONE] = {OTHER, OTHER}, [OTHER_CANCELLED] = {OLD, OLD}};
 
 static bool is_joint(uint32_t map)
 {
@@ -429,7 +429,7 @@ static void admin_copy_steps(struct search *search, const struct state *s, uint3
 
 static void admin_restart(struct state *s, uint32_t admin)
 {
-    uint8_t others = (uint8_t) ~(1u << admin);
+    uint8_t others = (uint8_t)~(1u << admin);
     s->highest_listed[admin] = s->listed_promise[admin] = 0;
     for (uint32_t i = 0; i < NODES; i++) {
         s->nodes[i].listed_by &= others;

@@ -95,7 +95,7 @@ static void restart_steps(struct search *search, const struct state *s)
             next.versions[k] = kept;
             next.unconfirmed |= (uint8_t)(1u << k);
             if (search_enabled(search, SAME_BOOT))
-                next.compared &= (uint8_t) ~(1u << k);
+                next.compared &= (uint8_t)~(1u << k);
             search_step(search, &next, "replica %u restarts with version %u", k, kept);
         }
     }
@@ -115,8 +115,8 @@ static void repair_steps(struct search *search, const struct state *s)
 
     for (unsigned k = 0; k < NODES; k++) {
         struct state next = *s;
-        next.unconfirmed &= (uint8_t) ~(1u << k);
-        next.compared &= (uint8_t) ~(1u << k);
+        next.unconfirmed &= (uint8_t)~(1u << k);
+        next.compared &= (uint8_t)~(1u << k);
         if ((s->compared >> k & 1) != 0)
             search_step(search, &next, "replica %u is confirmed", k);
     }

@@ -216,7 +216,7 @@ static void damage_frame(struct client *client, struct request *request,
             uint32_t partition = query->probed[query->probes_answered++];
             wire_probe_response_decode(body, &response);
             if (response.state != WIRE_UNKNOWN && response.state != WIRE_DENIED)
-                query->unknown[partition / 8] &= (uint8_t) ~(1u << partition % 8);
+                query->unknown[partition / 8] &= (uint8_t)~(1u << partition % 8);
         }
     }
 }

@@ -249,7 +249,7 @@ static inline void repair_bit_set(uint8_t *bits, uint32_t i)
 }
 static inline void repair_bit_clear(uint8_t *bits, uint32_t i)
 {
-    bits[i / 8] &= (uint8_t) ~(1u << (i % 8));
+    bits[i / 8] &= (uint8_t)~(1u << (i % 8));
 }
 
 /* Frees the arrays that are sized by the map's node and partition counts. */

@@ -158,10 +158,8 @@ static const char *parse_value_size_or_off(struct setting *s)
 }
 
 #define OPTION(name, parser)                                                                       \
-    {                                                                                              \
-#name, parser, offsetof(struct client_options, name),                                      \
-            sizeof(__typeof__((struct client_options){0}.name))                                    \
-    }
+    {#name, parser, offsetof(struct client_options, name),                                         \
+     sizeof(__typeof__((struct client_options){0}.name))}
 
 /* The first options are only for kho's own programs, so no message offers them. */
 enum { PRIVATE_OPTIONS = 2 };

@@ -11,9 +11,7 @@
 #define KEY_OPTIONS(use)                                                                           \
     {"key-file", "FILE", use " the master keys in FILE (see 'kho key add')."},                     \
         {"key-credential", "NAME", "Like --key-file, for a systemd credential."},                  \
-    {                                                                                              \
-        "key-command", "COMMAND", "Like --key-file, for the output of a shell command."            \
-    }
+        {"key-command", "COMMAND", "Like --key-file, for the output of a shell command."}
 
 /* Reads the keys. The keyring is empty if none of the options is given. */
 int key_options_load(const struct args *args, struct keyring *ret_keyring, struct ops_error *error);

@@ -10,16 +10,11 @@ struct args;
 /* A command that has an option --max-rate is a bulk job: it does not time out while data is moving.
  * This is that option for the commands that have no throttle of their own. */
 extern const char bulk_rate_help[];
-#define BULK_RATE_OPTION                                                                           \
-    {                                                                                              \
-        "max-rate", "SIZE", bulk_rate_help                                                         \
-    }
+#define BULK_RATE_OPTION {"max-rate", "SIZE", bulk_rate_help}
 
 /* The option of the commands and jobs that work in lanes (lanes.h). */
 #define LANES_OPTION                                                                               \
-    {                                                                                              \
-        "lanes", "N", "Work in this many parallel lanes (default: by cores, memory and shards)."   \
-    }
+    {"lanes", "N", "Work in this many parallel lanes (default: by cores, memory and shards)."}
 
 /* Fills in the target from the option "cluster", or else from the local cluster, and checks it. The
  * target borrows strings from `args`, and the caller calls target_fini() if this succeeds. Every

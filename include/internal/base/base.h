@@ -32,7 +32,7 @@ _Noreturn void __assert_fail(const char *condition, const char *file, unsigned l
 
 #define KHO_COUNT_OF(array) (sizeof(array) / sizeof((array)[0]))
 #define KHO_CONTAINER_OF(pointer, type, member)                                                    \
-    ((type *)(void *)((char *)(pointer)-offsetof(type, member)))
+    ((type *)(void *)((char *)(pointer) - offsetof(type, member)))
 
 static inline uint64_t kho_min(uint64_t a, uint64_t b)
 {

@@ -15,9 +15,7 @@ enum logger_format { LOGGER_TEXT, LOGGER_JSON };
 extern const char *const logger_levels[];
 
 #define LOG_LEVEL_OPTION                                                                           \
-    {                                                                                              \
-        "log-level", "LEVEL", "Log only from this level up: info (default), warning or error."     \
-    }
+    {"log-level", "LEVEL", "Log only from this level up: info (default), warning or error."}
 
 /* Prepares the logger, before other threads start. Text goes to stderr, and JSON to `json_fd`.
  * `code_name` returns the stable name of a status; with NULL, JSON lines have no event or code. */

@@ -453,7 +453,7 @@ bool manifest_marker_clear(struct manifest *manifest, uint64_t id, uint32_t part
     if (e == NULL || partition >= manifest->partitions || !manifest_marker_has(e, partition))
         return false;
 
-    e->bits[partition / 8] &= (uint8_t) ~(1u << (partition % 8));
+    e->bits[partition / 8] &= (uint8_t)~(1u << (partition % 8));
     if (--e->partition_count > 0)
         return true;
 

@@ -220,7 +220,7 @@ static inline uint8_t least_above(const uint8_t *hash_bytes, uint8_t count, uint
 {
     uint8_t least = UINT8_MAX;
     for (uint8_t i = 0; i < bytes; i++) {
-        uint8_t above = hash_bytes[i] | (uint8_t) - ((i >= count) | (hash_bytes[i] <= hash_byte));
+        uint8_t above = hash_bytes[i] | (uint8_t)-((i >= count) | (hash_bytes[i] <= hash_byte));
         least = above < least ? above : least;
     }
     return least;

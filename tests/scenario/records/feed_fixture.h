@@ -148,7 +148,7 @@ static inline void put_many(struct story *s, unsigned first, unsigned count, con
                             size_t len)
 {
     struct kho_item *items = calloc(count, sizeof *items);
-    char(*keys)[12] = calloc(count, sizeof *keys);
+    char (*keys)[12] = calloc(count, sizeof *keys);
     char *value = calloc(1, len + 1);
     assert_true(items != NULL && keys != NULL && value != NULL);
     memcpy(value, text, strlen(text) + 1);

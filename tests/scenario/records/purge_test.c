@@ -16,7 +16,7 @@ static struct story *begin(uint32_t nodes, uint64_t seed)
     return s;
 }
 
-static void delete (struct story *s, const char *key)
+static void delete(struct story *s, const char *key)
 {
     assert_int_equal(story_write(s, s->client, CLIENT_DEL, key, NULL, NULL, 0).status, 0);
 }
@@ -49,7 +49,7 @@ static void test_replica_down(void **state)
     struct story *s = begin(3, 21);
     struct kho_repair_result repaired;
     node_kill(&s->nodes[2]);
-    delete (s, "a");
+    delete(s, "a");
     story_restart_client(s); /* so that it does not deliver the delete later */
     story_run_ms(s, 20000);
     assert_int_equal(story_repair(s, &repaired), KHO_EUNAVAILABLE);
@@ -107,7 +107,7 @@ static void test_late_messages(void **state)
     (void)state;
     struct story *s = begin(3, 22);
     struct version version = story_probe(s, 0, "a").version;
-    delete (s, "a");
+    delete(s, "a");
     story_flush(s);
     assert_int_equal(purge_tombstones(s), 1);
     for (unsigned n = 0; n < 3; n++) {
@@ -139,7 +139,7 @@ static void test_former_replica(void **state)
     snprintf(name, sizeof name, "n%u", former);
     change(s, KHO_NODE_DRAIN, name);
     node_kill(&s->nodes[former]);
-    delete (s, "a");
+    delete(s, "a");
     story_flush(s);
     story_run_ms(s, 20000);
     story_start(s, former);
@@ -159,7 +159,7 @@ static void test_corrupt_tombstone(void **state)
     (void)state;
     for (int after = 0; after < 2; after++) {
         struct story *s = begin(3, 24);
-        delete (s, "a");
+        delete(s, "a");
         story_flush(s);
         story_run_ms(s, 300);
         if (after)

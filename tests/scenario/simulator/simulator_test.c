@@ -18,23 +18,17 @@
  * write, R a read, D a write in doubt, and N a write that was not applied. The value 0 means
  * "absent". */
 #define W(v, a, b)                                                                                 \
-    {                                                                                              \
-        .kind = HISTORY_WRITE, .result = HISTORY_OK, .value = v, .begun_ns = a, .ended_ns = b      \
-    }
+    {.kind = HISTORY_WRITE, .result = HISTORY_OK, .value = v, .begun_ns = a, .ended_ns = b}
 #define R(v, a, b)                                                                                 \
-    {                                                                                              \
-        .kind = HISTORY_READ, .result = HISTORY_OK, .value = v, .begun_ns = a, .ended_ns = b       \
-    }
+    {.kind = HISTORY_READ, .result = HISTORY_OK, .value = v, .begun_ns = a, .ended_ns = b}
 #define D(v, a)                                                                                    \
-    {                                                                                              \
-        .kind = HISTORY_WRITE, .result = HISTORY_IN_DOUBT, .value = v, .begun_ns = a,              \
-        .ended_ns = UINT64_MAX                                                                     \
-    }
+    {.kind = HISTORY_WRITE,                                                                        \
+     .result = HISTORY_IN_DOUBT,                                                                   \
+     .value = v,                                                                                   \
+     .begun_ns = a,                                                                                \
+     .ended_ns = UINT64_MAX}
 #define N(v, a, b)                                                                                 \
-    {                                                                                              \
-        .kind = HISTORY_WRITE, .result = HISTORY_NO_EFFECT, .value = v, .begun_ns = a,             \
-        .ended_ns = b                                                                              \
-    }
+    {.kind = HISTORY_WRITE, .result = HISTORY_NO_EFFECT, .value = v, .begun_ns = a, .ended_ns = b}
 #define EXPECT(result, ...)                                                                        \
     do {                                                                                           \
         const struct history_op ops[] = {__VA_ARGS__};                                             \

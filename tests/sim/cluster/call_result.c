@@ -287,7 +287,7 @@ static void call_result_reset(struct call_result *result, struct sim_client *sim
                               enum client_verb verb)
 {
     KHO_ASSERT(sim_client->client != NULL);
-    void (*then)(struct call_result * result, void *arg) = result->on_done;
+    void (*then)(struct call_result *result, void *arg) = result->on_done;
     void *arg = result->arg;
     memset(result, 0, sizeof *result);
     result->on_done = then;

@@ -13,7 +13,7 @@ struct selection {
     struct selected {
         char *path;
         uint64_t unit;
-    } * files; /* sorted by name, and thus by time */
+    } *files; /* sorted by name, and thus by time */
     size_t count;
     uint64_t total;        /* the number of all receipts in the directory */
     uint64_t mark, cursor; /* for the rotation, once all `files` have been read */

@@ -481,9 +481,7 @@ static int events_run(const struct args *args)
 
 #define PERIOD_OPTIONS                                                                             \
     {"since", "WHEN", "Start at a time such as 14:05 (local), '2026-01-31 UTC' or 7d (ago)."},     \
-    {                                                                                              \
-        "until", "WHEN", "End with this date or time, or this long ago."                           \
-    }
+        {"until", "WHEN", "End with this date or time, or this long ago."}
 
 static const struct option_spec who_options[] = {
     {"group", NULL, "Show all keys that equal KEY up to the collection's separator."},

@@ -282,15 +282,11 @@ static int readmit_run(const struct args *args)
 }
 
 #define PLAN                                                                                       \
-    {                                                                                              \
-        "plan", NULL,                                                                              \
-            "Change nothing. Show what would be moved, and how long that takes under load. "       \
-            "MAX FILL is the ratio of the fullest node's replicas to its fair share."              \
-    }
+    {"plan", NULL,                                                                                 \
+     "Change nothing. Show what would be moved, and how long that takes under load. "              \
+     "MAX FILL is the ratio of the fullest node's replicas to its fair share."}
 #define ACCEPT_FULL                                                                                \
-    {                                                                                              \
-        "accept-full", NULL, "Move records even to a node that seems to have no room for them."    \
-    }
+    {"accept-full", NULL, "Move records even to a node that seems to have no room for them."}
 
 static const struct option_spec join_options[] = {
     {"zone", "ZONE", "The node's zone (default: that of its machine, or of the node it replaces)."},

@@ -36,10 +36,8 @@ int report_way_out(const struct args *args, const struct connection *connection,
 
 /* The option of the commands that pass their arguments to topology_select(). */
 #define MACHINE_OPTION                                                                             \
-    {                                                                                              \
-        "machine", NULL,                                                                           \
-            "Select all nodes of each named machine. Give its name or id, or the name or host of " \
-            "one of its nodes."                                                                    \
-    }
+    {"machine", NULL,                                                                              \
+     "Select all nodes of each named machine. Give its name or id, or the name or host of "        \
+     "one of its nodes."}
 
 #endif

@@ -54,8 +54,6 @@ bool confirm_overwrite(const struct args *args, const char *path);
 bool proceed_until_signal(void);
 
 #define YES_OPTION                                                                                 \
-    {                                                                                              \
-        "yes", NULL, "Do not ask for confirmation. Required if standard input is not a terminal."  \
-    }
+    {"yes", NULL, "Do not ask for confirmation. Required if standard input is not a terminal."}
 
 #endif

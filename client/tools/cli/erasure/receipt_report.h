@@ -7,10 +7,7 @@
 #include <kho/erasure.h>
 
 #define RECEIPT_CA_OPTION                                                                          \
-    {                                                                                              \
-        "ca", "FILE",                                                                              \
-            "Verify receipts with the CA certificates in FILE (default: those of --certs)."        \
-    }
+    {"ca", "FILE", "Verify receipts with the CA certificates in FILE (default: those of --certs)."}
 
 struct receipt_report {
     json_t *receipts; /* the array of receipts for the JSON result; NULL without --json */

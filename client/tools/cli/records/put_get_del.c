@@ -568,32 +568,15 @@ static int get_run(const struct args *args)
     return code;
 }
 
-#define ESCAPED                                                                                    \
-    {                                                                                              \
-        "escaped", NULL, "Read keys exactly as kho prints them: %XX stands for one byte."          \
-    }
-#define LITERAL                                                                                    \
-    {                                                                                              \
-        "literal", NULL, "Read keys as text, even if they look like UUIDs."                        \
-    }
-#define TOKEN                                                                                      \
-    {                                                                                              \
-        "token", "HEX", "Retry a write in doubt (exit code 4) with its token."                     \
-    }
-#define IF_VERSION                                                                                 \
-    {                                                                                              \
-        "if-version", "VERSION", "Write only if the record has this version."                      \
-    }
-#define IF_ABSENT                                                                                  \
-    {                                                                                              \
-        "if-absent", NULL, "Write only if the key has no record."                                  \
-    }
+#define ESCAPED {"escaped", NULL, "Read keys exactly as kho prints them: %XX stands for one byte."}
+#define LITERAL {"literal", NULL, "Read keys as text, even if they look like UUIDs."}
+#define TOKEN   {"token", "HEX", "Retry a write in doubt (exit code 4) with its token."}
+#define IF_VERSION {"if-version", "VERSION", "Write only if the record has this version."}
+#define IF_ABSENT  {"if-absent", NULL, "Write only if the key has no record."}
 #define EXPIRES                                                                                    \
-    {                                                                                              \
-        "expires", "TIME",                                                                         \
-            "Let the record expire after this long, such as 30d. The collection needs '--expiry "  \
-            "on'."                                                                                 \
-    }
+    {"expires", "TIME",                                                                            \
+     "Let the record expire after this long, such as 30d. The collection needs '--expiry "         \
+     "on'."}
 #define CONDITION_RULE                                                                             \
     "'kho stat' and 'kho get --json' "                                                             \
     "show a record's version. If the condition is false, nothing is written, the error gives the " \

@@ -38,7 +38,7 @@ enum { STEP_MS = 25, STEPS_PER_POLL = 8, EXPIRE_S = 60, REMIND_S = 3600 };
 #define POLL_MAX_S       3.0
 #define POLL_PER_SHARD_S 0.125
 #define RETRY_S          1.0
-#define IDLE_COMMIT_S    5.0 /* without new blocks, a commit only updates the chains' collected_ms */
+#define IDLE_COMMIT_S 5.0 /* without new blocks, a commit only updates the chains' collected_ms */
 
 /* A node refuses its busiest service once a log is 78 % full (node/rpc/auditing.c). The margin
  * covers the time until the collector notices. */

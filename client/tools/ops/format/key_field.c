@@ -94,9 +94,9 @@ static bool has_separate_accent(const uint8_t *text, size_t len)
 const char *key_field_problem(const uint8_t *text, size_t len)
 {
     /* Each problem shows in a byte that most keys lack. */
-    static const bool is_sign[256] = {
-        ['\''] = true, ['='] = true,  ['.'] = true,  [','] = true,  ['+'] = true,
-        ['#'] = true,  ['\\'] = true, [0xCC] = true, [0xCD] = true, [0xE2] = true};
+    static const bool is_sign[256] = {['\''] = true, ['='] = true, ['.'] = true,  [','] = true,
+                                      ['+'] = true,  ['#'] = true, ['\\'] = true, [0xCC] = true,
+                                      [0xCD] = true, [0xE2] = true};
     size_t at = 0;
     while (at < len && !is_sign[text[at]])
         at++;

@@ -328,7 +328,7 @@ static void exchange_records(struct collector *collector)
      * down. */
     size_t count = 2 * snapshot->protections.count + 1;
     struct kho_item *items = abort_if_null(calloc(count, sizeof *items));
-    char(*keys)[HEALTH_KEY_SIZE] = abort_if_null(calloc(count, sizeof *keys));
+    char (*keys)[HEALTH_KEY_SIZE] = abort_if_null(calloc(count, sizeof *keys));
     for (size_t i = 0; i < snapshot->protections.count; i++) {
         const char *key = snapshot->protections.items[i].key;
         items[2 * i] = reserved_item(key, NULL);

@@ -25,7 +25,7 @@ struct room {
         unsigned shards; /* set only by spread_load() */
         bool is_new;
         uint64_t stats[STAT_COUNT]; /* zero if they are unknown */
-    } * receivers;
+    } *receivers;
     size_t count;
     uint64_t stored_bytes, record_bytes; /* of all nodes: after and before compression */
     uint64_t sealed_bytes;               /* the live part of all full segments */

@@ -14,11 +14,9 @@
  * Returns false after args_fail(). */
 bool parse_max_rate(const struct args *args, uint64_t *ret_bytes_per_second);
 #define MAX_RATE_OPTION                                                                            \
-    {                                                                                              \
-        "max-rate", "SIZE",                                                                        \
-            "Bytes copied per second, or 'unlimited' (default: 64M). Unless it is unlimited, the " \
-            "copying also leaves a share of each shard to the services."                           \
-    }
+    {"max-rate", "SIZE",                                                                           \
+     "Bytes copied per second, or 'unlimited' (default: 64M). Unless it is unlimited, the "        \
+     "copying also leaves a share of each shard to the services."}
 
 /* These return the counts as a JSON object, which the caller owns. */
 json_t *expiry_result_json(const struct expiry_result *result);

@@ -38,10 +38,7 @@ struct s3_budget {
     } all, callers[S3_CALLERS];
 };
 #define S3_BUDGET_INIT(bytes)                                                                      \
-    {                                                                                              \
-        .bytes_max = (bytes), .lock = PTHREAD_MUTEX_INITIALIZER,                                   \
-        .released = PTHREAD_COND_INITIALIZER                                                       \
-    }
+    {.bytes_max = (bytes), .lock = PTHREAD_MUTEX_INITIALIZER, .released = PTHREAD_COND_INITIALIZER}
 
 /* Returns true if requests lack memory, and the slow transfers of this caller should give way. */
 bool s3_budget_is_short(const struct s3_budget *budget, unsigned caller);

@@ -673,7 +673,7 @@ void workload_create_keys(struct workload *w)
         static const char *const groups[] = {"4", "42", "421"};
         char key[32];
         int len = !w->cluster->options.has_separator ? snprintf(key, sizeof key, "key-%u", i)
-                  : i == 1                           ? snprintf(key, sizeof key, "%s", groups[1])
+                  : i == 1 ? snprintf(key, sizeof key, "%s", groups[1])
                            : snprintf(key, sizeof key, "%s%ckey%c%u", groups[i % 3],
                                       CLUSTER_SEPARATOR, CLUSTER_SEPARATOR, i);
         track_key(w, key, (size_t)len, history_key(&w->history), false);

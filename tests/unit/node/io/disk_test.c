@@ -41,10 +41,10 @@ static void end(int result)
 
 void io_engine_start(struct io_engine *engine, struct task *task, struct io_request request)
 {
-    static const enum op_kind kinds[] = {
-        [IO_OPEN] = OP_OPEN,  [IO_UNLINK] = OP_UNLINK,     [IO_RENAME] = OP_RENAME,
-        [IO_SYNC] = OP_SYNC,  [IO_ALLOCATE] = OP_ALLOCATE, [IO_READ] = OP_READ,
-        [IO_WRITE] = OP_WRITE};
+    static const enum op_kind kinds[] = {[IO_OPEN] = OP_OPEN,         [IO_UNLINK] = OP_UNLINK,
+                                         [IO_RENAME] = OP_RENAME,     [IO_SYNC] = OP_SYNC,
+                                         [IO_ALLOCATE] = OP_ALLOCATE, [IO_READ] = OP_READ,
+                                         [IO_WRITE] = OP_WRITE};
     (void)engine;
     submit(task, kinds[request.kind], request.offset, request.len, request.from);
 }

@@ -20,7 +20,7 @@ struct unaudited_period {
 struct maps {
     struct known_key {
         struct kho_id incarnation, key_id;
-    } * keys;
+    } *keys;
     size_t key_count;
     /* A collection appears again whenever its name or its data set has changed, and once it is
      * filled. The oldest entry comes first. */
@@ -33,7 +33,7 @@ struct maps {
         uint8_t kind, state; /* in the map of `epoch`, as in struct kho_collection_info */
         bool has_groups;     /* false also for objects with the default separator */
         bool objects;
-    } * collections;
+    } *collections;
     size_t collection_count;
     struct unaudited_period *unaudited;
     size_t unaudited_count;
@@ -41,7 +41,7 @@ struct maps {
     struct unseen_stretch {
         uint32_t first_id, last_id; /* the ids that it may have had */
         uint64_t from_ms, until_ms; /* the times of the two maps */
-    } * unseen;
+    } *unseen;
     size_t unseen_count;
     struct key_scheme scheme; /* has the cluster's seed and partitions */
     uint32_t last_id;       /* no collection that is created later has such an id, or a lower one */

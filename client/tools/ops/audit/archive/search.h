@@ -32,7 +32,7 @@ struct search {
     struct ungrouped {
         const struct known_collection *known;
         const char *given_name;
-    } * ungrouped;
+    } *ungrouped;
     size_t ungrouped_count;
     struct gap *gaps; /* the gaps that overlap the period */
     size_t gap_count;

@@ -59,7 +59,7 @@ struct holders {
         const struct sighting *named;
         const struct sighting *renamed; /* NULL unless it has passed the name on to another */
         struct datasets datasets;
-    } * list;
+    } *list;
     size_t count;
 };
 

@@ -317,7 +317,7 @@ int point_indexer_destroy(struct point_indexer *indexer, const char *path, int e
 struct point_bucket {
     struct wanted_hashes {
         uint64_t group, key;
-    } * hashes;
+    } *hashes;
     size_t count;
 };
 

@@ -54,7 +54,7 @@ static void etcd_report(struct fake_cluster *cluster, struct etcd_op *op, int st
 
 static void etcd_swap(struct fake_cluster *cluster, struct etcd_op *op)
 {
-    void (*before)(struct fake_cluster * cluster) = etcd.before_swap;
+    void (*before)(struct fake_cluster *cluster) = etcd.before_swap;
     etcd.before_swap = NULL;
     if (before != NULL)
         before(cluster);

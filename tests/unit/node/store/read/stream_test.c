@@ -469,7 +469,7 @@ int main(void)
 #define STREAM_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 #define ENCRYPTED_TEST(name)                                                                       \
     {                                                                                              \
-#name "_encrypted", name, setup_encrypted, teardown, NULL                                  \
+        #name "_encrypted", name, setup_encrypted, teardown, NULL                                  \
     }
     const struct CMUnitTest tests[] = {
         STREAM_TEST(every_record_once),

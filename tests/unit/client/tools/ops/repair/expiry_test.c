@@ -12,10 +12,10 @@
 enum { NOW_S = 1000, RETENTION_S = 100, PAGES = 2 };
 
 #define RECORD(name, written_s, expiry_s)                                                          \
-    {                                                                                              \
-        .key = name, .key_len = 1, .version = {(written_s)*UINT64_C(1000) << 20, 7},               \
-        .expires_s = (expiry_s)                                                                    \
-    }
+    {.key = name,                                                                                  \
+     .key_len = 1,                                                                                 \
+     .version = {(written_s) * UINT64_C(1000) << 20, 7},                                           \
+     .expires_s = (expiry_s)}
 
 /* The records a and b have just expired. The records c and d will in a millisecond. */
 static const struct kho_result page[] = {
