@@ -5,6 +5,7 @@
  * other for the same time. The baseline's writes have the mean size of the engine's commits in that
  * round, and at most as many are in flight as the engine allows commits. */
 #include <internal/base/clock.h>
+#include <internal/base/quantities.h>
 
 #include "bench/engine/baseline_cpu.h"
 #include "bench/engine/baseline_disk.h"
@@ -12,7 +13,7 @@
 #include "bench/engine/writer.h"
 #include "bench/util/message.h"
 
-enum { MIB = 1 << 20, CITIZENS_MIN = 5000, CITIZENS_MAX = 2000000, BASELINE_MIN = 64 * MIB };
+enum { CITIZENS_MIN = 5000, CITIZENS_MAX = 2000000, BASELINE_MIN = 64 * MIB };
 static const uint64_t NODE_MEMORY = (uint64_t)1 << 30;
 static const uint64_t ROUND_BYTES = (uint64_t)1 << 30; /* maximum bytes of values per round */
 

@@ -14,11 +14,12 @@
 
 #include <internal/base/base.h>
 #include <internal/base/clock.h>
+#include <internal/base/quantities.h>
 
 #include "bench/util/histogram.h"
 #include "bench/util/message.h"
 
-enum { DEPTH_MAX = 256, MIB = 1 << 20 };
+enum { DEPTH_MAX = 256 };
 
 struct baseline {
     int fd;

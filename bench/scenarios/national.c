@@ -22,6 +22,7 @@
 
 #include <internal/base/base.h>
 #include <internal/base/hash.h>
+#include <internal/base/quantities.h>
 #include <internal/base/resources.h>
 
 #include "bench/scenarios/population.h"
@@ -41,7 +42,6 @@ enum {
     COLLECTIONS = 3,
     RECORD_BYTES = 400 /* slightly above the mean uncompressed size, including the key */
 };
-static const uint64_t MIB = 1 << 20;
 static const uint64_t DISK_PER_NODE = 256 << 20, MEMORY_PER_NODE = 384 << 20;
 static const uint64_t DISK_RESERVE = 1 << 30; /* the default of kho-node's --reserve */
 

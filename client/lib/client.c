@@ -25,6 +25,7 @@
 #include "client/lib/rpc/receive.h"
 #include "client/lib/send.h"
 
+#include <internal/base/quantities.h>
 #include <internal/proto/value_codec.h>
 
 /* --- Creation and destruction ----------------------------------------------------------------- */
@@ -52,10 +53,10 @@ static void client_apply_options(struct client *client, const struct client_opti
     uint32_t hedge = options->hedge_ms != 0 ? options->hedge_ms : CLIENT_HEDGE_MS;
     if (options->cluster_id != NULL)
         memcpy(client->cluster.bytes, options->cluster_id, sizeof client->cluster.bytes);
-    client->unavailable_after_ns = unavailable * CLIENT_MS_NS;
+    client->unavailable_after_ns = unavailable * MS_NS;
     client->needs_all_nodes = options->needs_all_nodes;
     client->is_tool = options->is_tool;
-    client->hedge_ns = hedge == UINT32_MAX ? CLIENT_NEVER : hedge * CLIENT_MS_NS;
+    client->hedge_ns = hedge == UINT32_MAX ? CLIENT_NEVER : hedge * MS_NS;
     hedge_init(client);
 
     client->inflight_bytes_max =
@@ -74,7 +75,7 @@ static void client_apply_options(struct client *client, const struct client_opti
 
     /* The calls of a bulk client time out only if they make no progress for `stall_ns` (bulk.h). */
     client->bulk.rate = options->bulk_rate;
-    client->bulk.stall_ns = client->default_deadline_ms * CLIENT_MS_NS;
+    client->bulk.stall_ns = client->default_deadline_ms * MS_NS;
 
     if (options->zone != NULL)
         memcpy(client->zone, options->zone, strlen(options->zone));

@@ -17,6 +17,8 @@
  * queued. */
 #include "client/lib/send.h"
 
+#include <internal/base/quantities.h>
+
 #include "client/lib/base/send_buffer.h"
 #include "client/lib/kv/quorum/ballot.h"
 #include "client/lib/kv/quorum/hedge.h"
@@ -36,7 +38,7 @@
 /* Deferred writes are sent once SEND_DEFERRED_MAX of them wait, or after SEND_DEFER_NS. Otherwise
  * one key whose replicas do not respond would block the other keys of the same call. */
 #define SEND_DEFERRED_MAX 128u
-#define SEND_DEFER_NS     (10 * CLIENT_MS_NS)
+#define SEND_DEFER_NS     (10 * MS_NS)
 /* A client with a backlog (write_window.h) multiplies both by this. */
 #define SEND_PACED_FACTOR 8u
 

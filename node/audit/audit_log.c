@@ -14,6 +14,7 @@
 #include "node/audit/audit_recovery.h"
 #include "node/audit/audit_retention.h"
 
+#include <internal/base/quantities.h>
 #include <internal/proto/map_changes.h>
 #include <internal/proto/map_signature.h>
 #include <internal/proto/wire.h>
@@ -40,7 +41,6 @@ _Static_assert(FLUSH_BYTES + KHO_FRAME_ENTRIES_MAX * AUDIT_KEY_BYTES_MAX + EVENT
 
 #define WINDOW_NS (AUDIT_WINDOW_MS * UINT64_C(1000000))
 #define FLUSH_NS  (WINDOW_NS / 2) /* the other half of WINDOW_NS is left for the write */
-#define SECOND_NS UINT64_C(1000000000)
 
 static bool is_active(const struct audit_log *log)
 {

@@ -10,11 +10,10 @@
 #include <unistd.h>
 
 #include <internal/base/file_limit.h>
+#include <internal/base/quantities.h>
 #include <internal/base/resources.h>
 
 #include "node/shard.h"
-
-static const uint64_t MIB = 1u << 20;
 
 /* A shard needs the segment that it writes to, the preallocated next one, and a full one that
  * compaction has yet to reclaim. */

@@ -9,6 +9,7 @@
 
 #include <internal/base/address.h>
 #include <internal/base/hash.h>
+#include <internal/base/quantities.h>
 #include <internal/base/resources.h>
 #include <internal/base/units.h>
 #include <internal/program/config.h>
@@ -52,9 +53,6 @@ struct spec {
     uint64_t min, max;
 };
 
-#define MIB    ((uint64_t)1 << 20)
-#define GIB    ((uint64_t)1 << 30)
-#define DAY_MS ((uint64_t)24 * 3600 * 1000)
 /* The memory that the driver needs per shard, for its receive buffer and its I/O engine. */
 #define DRIVER_BYTES ((uint64_t)2 << 20)
 /* The least memory with which the core of a shard works. */

@@ -12,6 +12,7 @@
 #include "node/io/acceptor.h"
 
 #include <errno.h>
+#include <internal/base/quantities.h>
 #include <internal/program/logger.h>
 #include <internal/proto/wire_codec.h>
 #include <netinet/in.h>
@@ -19,8 +20,6 @@
 #include <poll.h>
 #include <sys/socket.h>
 #include <unistd.h>
-
-#define SECOND_NS ((uint64_t)1000000000)
 
 enum {
     HANDSHAKES_MAX = 1024,

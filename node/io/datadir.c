@@ -24,6 +24,7 @@
 #include <fcntl.h>
 #include <internal/base/hash.h>
 #include <internal/base/mutation.h>
+#include <internal/base/quantities.h>
 #include <internal/program/logger.h>
 #include <internal/proto/map.h>
 #include <sys/file.h>
@@ -38,7 +39,6 @@
 
 #define LOCK_NAME  "lock"
 #define PROBE_NAME "probe.new"
-#define MIB        ((uint64_t)1 << 20)
 
 enum { IDENTITY_MAX = 512 };
 

@@ -22,6 +22,7 @@
 #include <unistd.h>
 
 #include <internal/base/clock.h>
+#include <internal/base/quantities.h>
 #include <internal/program/logger.h>
 #include <internal/program/notify.h>
 #include <internal/security/openssl_cipher.h>
@@ -31,8 +32,6 @@
 #include "node/io/file_watch.h"
 #include "node/io/locked_memory.h"
 #include "node/io/warnings.h"
-
-#define SECOND_NS ((uint64_t)1000000000)
 
 /* NON_CONNECTION_TASKS is the engine's capacity for file ops, handshakes and everything else that
  * is not a connection. */

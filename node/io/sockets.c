@@ -22,6 +22,7 @@
 
 #include <errno.h>
 #include <internal/base/clock.h>
+#include <internal/base/quantities.h>
 #include <internal/base/queue_times.h>
 #include <internal/proto/wire_codec.h>
 #include <poll.h>
@@ -29,8 +30,6 @@
 #include <unistd.h>
 
 #include "node/base/env.h"
-
-#define SECOND_NS ((uint64_t)1000000000)
 
 enum {
     BUFFER_BYTES = KHO_FRAME_MAX,

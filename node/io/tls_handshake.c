@@ -27,13 +27,13 @@
 #include <unistd.h>
 
 #include <internal/base/clock.h>
+#include <internal/base/quantities.h>
 #include <internal/base/resources.h>
 #include <internal/program/logger.h>
 #include <internal/proto/wire_codec.h>
 
 #include "node/io/warnings.h"
 
-#define SECOND_NS ((uint64_t)1000000000)
 /* A queue that has not been empty for this long is a backlog, and no longer a small burst. */
 #define BACKLOG_NS (SECOND_NS / 5)
 /* This exceeds the longest pause between a client's attempts to connect, which is 2 s. */

@@ -6,11 +6,10 @@
 #include "node/rpc/account_limits.h"
 
 #include <internal/base/mutation.h>
+#include <internal/base/quantities.h>
 #include <internal/proto/wire.h>
 
 #include <errno.h>
-
-#define SECOND_NS UINT64_C(1000000000)
 
 enum { PAGES_PER_SECOND = 2 }; /* the pages that each connection gets under a rate limit */
 enum { REFUSALS_PER_OPERATION = 8 };

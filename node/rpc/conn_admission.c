@@ -15,10 +15,10 @@
  * its deadline. */
 #include "node/rpc/conn_admission.h"
 
+#include <internal/base/quantities.h>
+
 #include "node/rpc/access.h"
 #include "node/rpc/coroutine.h"
-
-#define SECOND_NS UINT64_C(1000000000)
 
 /* How long an ordinary client's connection must have been open before evict_idle() takes it. */
 static const uint64_t EVICT_MIN_AGE_NS = SECOND_NS;

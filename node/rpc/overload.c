@@ -5,9 +5,8 @@
 #include "node/rpc/overload.h"
 
 #include <internal/base/mutation.h>
+#include <internal/base/quantities.h>
 #include <internal/base/queue_times.h>
-
-#define SECOND_NS UINT64_C(1000000000)
 
 /* The rest of a longer step is a pause of the process or of its machine. */
 static const uint64_t STEP_MAX_NS = 5 * SECOND_NS;

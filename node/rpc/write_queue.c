@@ -6,9 +6,8 @@
 #include "node/rpc/fair_queue.h"
 
 #include <internal/base/mutation.h>
+#include <internal/base/quantities.h>
 #include <internal/base/queue_times.h>
-
-#define MS_NS UINT64_C(1000000)
 
 /* The store saves bandwidth for this much longer, or its zeros would bring the queue back. */
 static const uint64_t SHORTAGE_KEPT_NS = 300000 * MS_NS;

@@ -26,16 +26,16 @@
 #include "node/store/state/usage.h"
 #include "node/store/store_internal.h"
 
+#include <internal/base/quantities.h>
 #include <internal/proto/map_index.h>
 
 #include <assert.h>
 
-static const uint64_t SPACE_CHECK_NS = 1000000000ull;
+static const uint64_t SPACE_CHECK_NS = SECOND_NS;
 /* The interval while writes may be waiting for space, which another shard may free. */
 static const uint64_t LOW_SPACE_CHECK_NS = 50000000ull;
 /* The checkpoint may lag by at most one second. Half of that is left for the write. */
 static const uint64_t CHECKPOINT_DELAY_NS = 500000000ull;
-static const uint64_t NS_PER_MS = 1000000ull;
 
 /* --- Lifecycle -------------------------------------------------------------------------------- */
 
@@ -264,7 +264,7 @@ static void become_ready(struct store *store, struct kho_now now)
 {
     struct index_digest totals = {0};
     store->phase = STORE_READY;
-    store->recovery_ms = (now.mono_ns - store->started_ns) / NS_PER_MS;
+    store->recovery_ms = (now.mono_ns - store->started_ns) / MS_NS;
     store->space_check_ns = now.mono_ns;
     if (store->shared.index != NULL)
         index_totals(store->shared.index, &totals);
@@ -847,7 +847,7 @@ static uint64_t empty_commit_due(const struct store *store)
 {
     if (store->shared.index == NULL || !log_wants_empty_commit(&store->log))
         return UINT64_MAX;
-    return store->log.idle_since_ns + store->shared.options.empty_commit_ms * NS_PER_MS;
+    return store->log.idle_since_ns + store->shared.options.empty_commit_ms * MS_NS;
 }
 
 void store_tick(struct store *store, struct kho_now now)

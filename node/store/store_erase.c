@@ -19,10 +19,10 @@
 #include "node/store/state/damage.h"
 #include "node/store/store_internal.h"
 
+#include <internal/base/quantities.h>
 #include <internal/proto/erasure.h>
 
-static const uint64_t HOUR_MS = 3600000;
-static const uint64_t CHECK_NS = 1000000000;
+static const uint64_t CHECK_NS = SECOND_NS;
 /* The recompaction for an erasure aims to end this long before the erasure's deadline. */
 static const uint64_t MARGIN_MS = UINT64_C(12) * 3600000;
 /* While compaction is slowed, each byte of a segment uses up to this many bytes of its rate. */

@@ -13,12 +13,14 @@
  * be found by the next start. A shard that has lost its promises with its data directory has damage
  * markers, and gives no promises until repair has passed on those of the other replicas. */
 #include "node/store/log/log_inflight.h"
+#include <internal/base/quantities.h>
+
 #include "node/store/store_internal.h"
 
 /* How far the promise mark is set ahead of a ballot. MARK_AHEAD_MIN_MS applies if the ballot is
  * itself far ahead of the clock, so that repeated crashes do not add up to a large jump. */
 enum { MARK_AHEAD_MS = 10000, MARK_AHEAD_MIN_MS = 2000 };
-static const uint64_t TABLE_RETRY_NS = 1000000000ull;
+static const uint64_t TABLE_RETRY_NS = SECOND_NS;
 
 /* --- The promise mark ------------------------------------------------------------------------- */
 

@@ -17,14 +17,15 @@
 #include "client/admin/cluster/bootstrap.h"
 
 #include <internal/base/address.h>
+#include <internal/base/quantities.h>
 
 #include "client/admin/cluster/bootstrap_spec.h"
 #include "client/lib/map/signing.h"
 #include "client/lib/rpc/cause.h"
 #include "client/lib/rpc/routing.h"
 
-#define INIT_POLL_NS            (10 * CLIENT_MS_NS) /* how often the sessions are checked */
-#define INIT_COMMIT_FLAG_OFFSET 16u /* offset of the commit flag in the body of MAP_PUSH */
+#define INIT_POLL_NS            (10 * MS_NS) /* how often the sessions are checked */
+#define INIT_COMMIT_FLAG_OFFSET 16u          /* offset of the commit flag in the body of MAP_PUSH */
 
 enum init_node_state { INIT_CONNECTING, INIT_IDENTIFIED, INIT_PUSHING, INIT_STORED };
 
@@ -473,7 +474,7 @@ int client_cluster_init(struct client *client, const struct kho_cluster_plan *pl
 
     /* call_submit() has applied the default and the limit, so the timeout is derived from its
      * result. From here on, an error goes into the call's result, where it can have a message. */
-    init->deadline_ms = (uint32_t)((init->call.deadline_ns - now.mono_ns) / CLIENT_MS_NS);
+    init->deadline_ms = (uint32_t)((init->call.deadline_ns - now.mono_ns) / MS_NS);
     rc = bootstrap_spec_read(plan, &init->plan, init->message, sizeof init->message);
     init->has_names = plan->names != NULL;
     init->has_zones = plan->zones != NULL;

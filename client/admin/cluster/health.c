@@ -10,6 +10,7 @@
 #include "client/admin/cluster/health.h"
 
 #include <internal/base/address.h>
+#include <internal/base/quantities.h>
 
 #include <internal/proto/map_signature.h>
 
@@ -181,7 +182,7 @@ static void health_advance(struct client *client, struct health *health, struct 
     if (health->patience_ms != 0 && health->patience_end_ns == CLIENT_NEVER) {
         health_update_shards(client, health);
         if (availability_complete(&client->map, health->nodes))
-            health->patience_end_ns = now.mono_ns + (uint64_t)health->patience_ms * CLIENT_MS_NS;
+            health->patience_end_ns = now.mono_ns + (uint64_t)health->patience_ms * MS_NS;
     }
     admin_call_retry(client, &status->base, kho_min(health->patience_end_ns, health->retry_ns));
 }
@@ -295,7 +296,7 @@ static void damage_ended(struct client *client, struct request *request, int cod
     /* A shard in another epoch is asked again after a pause, in which the newer map can spread. */
     if ((code == KHO_EBEHIND || code == KHO_EEPOCHOLD) && query->retries++ < DAMAGE_RETRIES_MAX) {
         query->phase = DAMAGE_PAUSED;
-        health->retry_ns = kho_min(health->retry_ns, now.mono_ns + DAMAGE_PAUSE_MS * CLIENT_MS_NS);
+        health->retry_ns = kho_min(health->retry_ns, now.mono_ns + DAMAGE_PAUSE_MS * MS_NS);
     } else {
         query->phase = succeeded ? DAMAGE_KNOWN : DAMAGE_FAILED;
         health->damage_unfinished--;

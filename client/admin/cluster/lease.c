@@ -9,9 +9,11 @@
  * A node is skipped if it is unreachable or has an outdated map. */
 #include "client/admin/cluster/lease.h"
 
+#include <internal/base/quantities.h>
+
 #include "client/lib/control/admin_call.h"
 
-#define LEASE_PAUSE_NS (100 * CLIENT_MS_NS) /* pause before the call restarts */
+#define LEASE_PAUSE_NS (100 * MS_NS) /* pause before the call restarts */
 
 struct lease {
     struct admin_call base;

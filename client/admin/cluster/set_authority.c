@@ -19,9 +19,11 @@
  * meantime. */
 #include "client/admin/cluster/set_authority.h"
 
+#include <internal/base/quantities.h>
+
 #include "client/lib/control/admin_call.h"
 
-#define HANDOVER_PAUSE_NS (200 * CLIENT_MS_NS)
+#define HANDOVER_PAUSE_NS (200 * MS_NS)
 
 struct handover {
     struct admin_call base;

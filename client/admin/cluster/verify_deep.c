@@ -20,12 +20,13 @@
 #include "client/lib/reconcile/fetch.h"
 #include "client/lib/reconcile/list_merge.h"
 
+#include <internal/base/quantities.h>
 #include <internal/proto/value_codec.h>
 
 #define DEEP_RATE_DEFAULT (UINT64_C(64) << 20)
-#define DEEP_STALL_NS     (30000 * CLIENT_MS_NS)
-#define DEEP_PAUSE_NS     (200 * CLIENT_MS_NS) /* pause before a failed request is repeated */
-#define DEEP_PROGRESS_NS  (500 * CLIENT_MS_NS)
+#define DEEP_STALL_NS     (30000 * MS_NS)
+#define DEEP_PAUSE_NS     (200 * MS_NS) /* pause before a failed request is repeated */
+#define DEEP_PROGRESS_NS  (500 * MS_NS)
 enum {
     DEEP_PAGE_MIN = 16, /* minimum entries per page; a higher rate limit gives larger pages */
     DEEP_PAGE_MAX = 1024,
@@ -378,8 +379,8 @@ static void deep_count(struct deep *deep, const struct reader *reader, struct kh
     total->records++;
     total->bytes += bytes;
     uint64_t earliest = now.mono_ns - kho_min(now.mono_ns, DEEP_PAUSE_NS);
-    deep->paused_until_ns = kho_max(deep->paused_until_ns, earliest) +
-                            bytes * 1000 * CLIENT_MS_NS / deep->bytes_per_second;
+    deep->paused_until_ns =
+        kho_max(deep->paused_until_ns, earliest) + bytes * 1000 * MS_NS / deep->bytes_per_second;
 }
 
 /* Returns 1 if an application would see a difference between two intact records, 0 if not, or

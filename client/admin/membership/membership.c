@@ -15,12 +15,13 @@
 #include "client/admin/membership/membership_internal.h"
 
 #include <internal/base/address.h>
+#include <internal/base/quantities.h>
 
 #include "client/admin/membership/membership_edit.h"
 #include "client/admin/membership/membership_rebuild.h"
 #include "client/lib/rpc/cause.h"
 
-#define MEMBER_PAUSE_NS (100 * CLIENT_MS_NS)
+#define MEMBER_PAUSE_NS (100 * MS_NS)
 
 static struct member *member_of(struct admin_call *base)
 {

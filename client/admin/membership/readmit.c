@@ -17,12 +17,14 @@
  * - KHO_EINCARNATION: the node runs on an outdated data directory. */
 #include "client/admin/membership/readmit.h"
 
+#include <internal/base/quantities.h>
+
 #include "client/lib/control/admin_call.h"
 #include "client/lib/map/signing.h"
 
 #include "client/lib/rpc/epoch.h"
 
-#define ADMIN_PAUSE_NS (100 * CLIENT_MS_NS)
+#define ADMIN_PAUSE_NS (100 * MS_NS)
 
 struct admin {
     struct admin_call base;

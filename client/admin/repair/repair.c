@@ -38,6 +38,8 @@
  * errors apply, repair_conclude() chooses one. */
 #include "client/admin/repair/repair.h"
 
+#include <internal/base/quantities.h>
+
 #include "client/admin/repair/purge.h"
 #include "client/admin/repair/purge_find.h"
 #include "client/admin/repair/repair_backfill.h"
@@ -54,10 +56,10 @@
  * skipped. */
 #define REPAIR_BUSY_RESTARTS_MAX 8
 #define REPAIR_RESTARTS_MAX      64u
-#define REPAIR_PROGRESS_NS       (500 * CLIENT_MS_NS)
-#define REPAIR_PUSH_TIMEOUT_NS   (5000 * CLIENT_MS_NS)
-#define REPAIR_UPDATE_TIMEOUT_NS (15000 * CLIENT_MS_NS)
-#define REPAIR_PAUSE_NS          (50 * CLIENT_MS_NS)
+#define REPAIR_PROGRESS_NS       (500 * MS_NS)
+#define REPAIR_PUSH_TIMEOUT_NS   (5000 * MS_NS)
+#define REPAIR_UPDATE_TIMEOUT_NS (15000 * MS_NS)
+#define REPAIR_PAUSE_NS          (50 * MS_NS)
 
 /* For each phase, a bit mask of the phases that may follow it. Every phase may also end the repair
  * or restart the pass. */
@@ -638,7 +640,7 @@ static void repair_push(struct client *client, struct repair *repair, map_push_f
     /* The pass skips a node that misses this timeout. */
     uint64_t timeout_ns = REPAIR_PUSH_TIMEOUT_NS;
     if (client->needs_all_nodes)
-        timeout_ns = kho_max(timeout_ns, client->default_deadline_ms * CLIENT_MS_NS);
+        timeout_ns = kho_max(timeout_ns, client->default_deadline_ms * MS_NS);
 
     repair->push.deadline_ns = now.mono_ns + timeout_ns;
     repair->push.callback = pushed;
@@ -920,9 +922,9 @@ int client_repair(struct client *client, const struct kho_repair_options *option
         repair->throttle.max_rate = max_rate != 0 ? max_rate : KHO_RATE_DEFAULT;
     queue_init(&repair->active_units);
     repair->change.wake_ns = repair->next_diff_ns = CLIENT_NEVER;
-    repair->settle_ns = options != NULL ? options->settle_ms * CLIENT_MS_NS : 0;
+    repair->settle_ns = options != NULL ? options->settle_ms * MS_NS : 0;
     repair->progress_ns = now.mono_ns + REPAIR_PROGRESS_NS;
-    repair->map_deadline_ns = now.mono_ns + client->default_deadline_ms * CLIENT_MS_NS;
+    repair->map_deadline_ns = now.mono_ns + client->default_deadline_ms * MS_NS;
     if (collection != NULL)
         memcpy(repair->collection_name, collection, strlen(collection));
 

@@ -3,6 +3,8 @@
 #ifndef KHO_CLIENT_ADMIN_REPAIR_REPAIR_STATE_H
 #define KHO_CLIENT_ADMIN_REPAIR_REPAIR_STATE_H
 
+#include <internal/base/quantities.h>
+
 #include "client/admin/repair/fence.h"
 #include "client/admin/repair/throttle.h"
 #include "client/admin/repair/watermarks.h"
@@ -14,7 +16,7 @@
 #define REPAIR_UNITS 64u /* maximum number of partitions repaired at once */
 /* Replaces REPAIR_UNITS while records may be large, because each record is buffered in full. */
 #define REPAIR_UNITS_LARGE 16u
-#define REPAIR_TIMEOUT_NS  (30000 * CLIENT_MS_NS)
+#define REPAIR_TIMEOUT_NS  (30000 * MS_NS)
 /* Writes in flight make digests differ briefly. If the caller sets the option settle_ms, the
  * digests are therefore compared up to this many times. Only a difference that appears in every
  * comparison is repaired. */

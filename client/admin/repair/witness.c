@@ -16,9 +16,11 @@
  * tests/model/rollback.c shows why each step is needed. */
 #include "client/admin/repair/witness.h"
 
+#include <internal/base/quantities.h>
+
 /* The least time between two periodic advances by one repair. Two admins that reach different nodes
  * would otherwise keep restarting each other's passes. */
-#define WITNESS_PAUSE_NS (600000 * CLIENT_MS_NS)
+#define WITNESS_PAUSE_NS (600000 * MS_NS)
 
 void witness_stop(struct client *client, struct repair *repair)
 {

@@ -11,10 +11,11 @@
 #include "client/lib/control/admin_call.h"
 #include "client/lib/rpc/epoch.h"
 
+#include <internal/base/quantities.h>
 #include <internal/proto/audit.h>
 
-#define AUDIT_PAUSE_NS     (20 * CLIENT_MS_NS)
-#define AUDIT_AHEAD_NS     (2000 * CLIENT_MS_NS)
+#define AUDIT_PAUSE_NS     (20 * MS_NS)
+#define AUDIT_AHEAD_NS     (2000 * MS_NS)
 #define AUDIT_RESPONSE_MAX (8u << 20)
 
 struct audit_call {

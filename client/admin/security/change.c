@@ -5,12 +5,14 @@
  * admin.h lists its own errors. */
 #include "client/admin/security/change.h"
 
+#include <internal/base/quantities.h>
+
 #include "client/admin/security/policy_edit.h"
 #include "client/lib/control/admin_call.h"
 #include "client/lib/control/dataset.h"
 #include "client/lib/map/name_draft.h"
 
-#define SECURITY_POLL_NS (20 * CLIENT_MS_NS)
+#define SECURITY_POLL_NS (20 * MS_NS)
 
 struct security {
     struct admin_call base;

@@ -8,12 +8,11 @@
 #include <uv.h>
 
 #include <internal/api/client.h>
+#include <internal/base/quantities.h>
 
 #include "client/lib/api/queue_order.h"
 #include "client/lib/api/queue_ticket.h"
 #include "client/lib/base/options.h"
-
-#define MS_NS UINT64_C(1000000)
 
 /* The state that only the client's thread uses while it runs. */
 struct queue_thread {

@@ -1,18 +1,19 @@
 /* bulk.c: see bulk.h. */
 #include "client/lib/base/bulk.h"
 
-#define BULK_SECOND_NS UINT64_C(1000000000)
-#define BULK_BURST_NS  (BULK_SECOND_NS / 10) /* the longest idle time that earns credit */
+#include <internal/base/quantities.h>
+
+#define BULK_BURST_NS (SECOND_NS / 10) /* the longest idle time that earns credit */
 /* No timeout is postponed by more than this, so that a node cannot prolong a call forever by
  * sending slowly, and so that a write ends long before tombstones are purged (R7). */
-#define BULK_POSTPONE_MAX_NS (3600 * BULK_SECOND_NS)
+#define BULK_POSTPONE_MAX_NS (3600 * SECOND_NS)
 
 void bulk_charge(struct bulk *bulk, uint64_t bytes, struct kho_now now)
 {
     if (bulk->rate == 0 || bulk->rate == UINT64_MAX)
         return;
     uint64_t credit_ns = now.mono_ns - kho_min(now.mono_ns, BULK_BURST_NS);
-    bulk->resume_ns = kho_max(bulk->resume_ns, credit_ns) + bytes * BULK_SECOND_NS / bulk->rate;
+    bulk->resume_ns = kho_max(bulk->resume_ns, credit_ns) + bytes * SECOND_NS / bulk->rate;
     if (bulk->resume_ns > now.mono_ns)
         bulk->moving_ns = bulk->resume_ns;
 }

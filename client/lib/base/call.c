@@ -5,6 +5,8 @@
  * timer and ending the call need no memory. */
 #include "client/lib/base/call.h"
 
+#include <internal/base/quantities.h>
+
 #include "client/lib/base/context.h"
 
 /* --- Table ------------------------------------------------------------------------------------ */
@@ -99,7 +101,7 @@ int call_begin(struct client *client, struct call *call, const struct call_kind 
         return KHO_ECLOSED;
     uint32_t ms = deadline_ms == 0 ? client->default_deadline_ms : deadline_ms;
     ms = (uint32_t)kho_min(ms, KHO_DEADLINE_MAX_MS);
-    if (call_register(client, call, kind, now.mono_ns + (uint64_t)ms * CLIENT_MS_NS, now) != 0)
+    if (call_register(client, call, kind, now.mono_ns + (uint64_t)ms * MS_NS, now) != 0)
         return -ENOMEM;
     call->done.verb = verb;
     call->done.context = context;

@@ -5,8 +5,7 @@
 #include "client/lib/base/congestion_window.h"
 
 #include <internal/base/mutation.h>
-
-#define MS_NS UINT64_C(1000000)
+#include <internal/base/quantities.h>
 
 #define LEAD_STEP_NS   (4 * MS_NS * KHO_FEED_LAG_MS) /* one step suffices for a satellite link */
 #define BACKOFF_MIN_NS (10 * MS_NS)

@@ -35,6 +35,7 @@
 #define KHO_CLIENT_LIB_BASE_CONGESTION_WINDOW_H
 
 #include <internal/base/base.h>
+#include <internal/base/quantities.h>
 #include <internal/base/queue_times.h>
 #include <internal/proto/wire.h>
 
@@ -43,7 +44,7 @@
 /* A younger ballot passes a fence, even if the client misjudges the nodes' time a little. */
 #define WINDOW_HARMLESS_NS (KHO_FEED_LAG_MS * UINT64_C(1000000) / 2)
 /* The limit on the backoff after a shed request, and on the mean pause of a busy key. */
-#define WINDOW_BACKOFF_MAX_NS UINT64_C(1000000000)
+#define WINDOW_BACKOFF_MAX_NS SECOND_NS
 
 /* A healthy replica may take this multiple of the time of a quorum. Leads and hedges allow that. */
 enum { QUORUM_LAG_FACTOR = 2 };

@@ -12,11 +12,13 @@
  * dropped. */
 #include "client/lib/control/collection.h"
 
+#include <internal/base/quantities.h>
+
 #include "client/lib/control/admin_call.h"
 #include "client/lib/control/dataset.h"
 #include "client/lib/map/name_draft.h"
 
-#define COLLECTION_POLL_NS (20 * CLIENT_MS_NS)
+#define COLLECTION_POLL_NS (20 * MS_NS)
 
 enum {
     SETTINGS_ALL = KHO_SET_RETENTION | KHO_SET_KEEP_DELETES | KHO_SET_EXPIRY | KHO_SET_QUOTA |

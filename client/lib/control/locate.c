@@ -12,14 +12,15 @@
 #include "client/lib/control/locate.h"
 
 #include <internal/base/address.h>
+#include <internal/base/quantities.h>
 
 #include "client/lib/rpc/cause.h"
 #include "client/lib/rpc/relocation.h"
 #include "client/lib/rpc/routing.h"
 
-#define LOCATE_POLL_NS (10 * CLIENT_MS_NS)
+#define LOCATE_POLL_NS (10 * MS_NS)
 /* A connection attempt that has been pending for this long is reported as timed out. */
-#define LOCATE_OVERDUE_NS (500 * CLIENT_MS_NS)
+#define LOCATE_OVERDUE_NS (500 * MS_NS)
 
 struct locate {
     struct call call;

@@ -10,9 +10,11 @@
  * If the authority does not respond, the call fails once all nodes have responded or failed. */
 #include "client/lib/control/map_refresh.h"
 
+#include <internal/base/quantities.h>
+
 #include "client/lib/control/admin_call.h"
 
-#define REFRESH_RETRY_NS (10 * CLIENT_MS_NS)
+#define REFRESH_RETRY_NS (10 * MS_NS)
 
 struct refresh {
     struct admin_call base;

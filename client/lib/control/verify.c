@@ -11,13 +11,15 @@
  */
 #include "client/lib/control/verify.h"
 
+#include <internal/base/quantities.h>
+
 #include "client/lib/base/quorum.h"
 #include "client/lib/control/admin_call.h"
 #include "client/lib/reconcile/digests.h"
 
-#define VERIFY_TIMEOUT_NS (30000 * CLIENT_MS_NS)
+#define VERIFY_TIMEOUT_NS (30000 * MS_NS)
 /* Pause before a node with an outdated map is queried again. */
-#define VERIFY_BEHIND_PAUSE_NS (50 * CLIENT_MS_NS)
+#define VERIFY_BEHIND_PAUSE_NS (50 * MS_NS)
 
 struct verify {
     struct admin_call base;

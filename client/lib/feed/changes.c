@@ -12,9 +12,11 @@
  * cannot get a quorum, even with the requests in flight and the retries that may succeed. */
 #include "client/lib/feed/changes.h"
 
-#define CHANGES_SLOW_NS  (30000 * CLIENT_MS_NS) /* timeout when retrying a timed-out request */
-#define CHANGES_GRACE_NS (20 * CLIENT_MS_NS)    /* extra wait for replicas beyond a quorum */
-#define CHANGES_RETRY_NS (50 * CLIENT_MS_NS)
+#include <internal/base/quantities.h>
+
+#define CHANGES_SLOW_NS  (30000 * MS_NS) /* timeout when retrying a timed-out request */
+#define CHANGES_GRACE_NS (20 * MS_NS)    /* extra wait for replicas beyond a quorum */
+#define CHANGES_RETRY_NS (50 * MS_NS)
 
 enum {
     CHANGES_BUFFERED_MAX = 1 << 17, /* total over all shards; this is 6 MiB of entries */

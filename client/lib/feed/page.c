@@ -12,12 +12,13 @@
 #include <internal/base/object_access.h>
 #include <internal/base/object_summary.h>
 #include <internal/base/placeholder.h>
+#include <internal/base/quantities.h>
 #include <internal/proto/value_codec.h>
 
 /* A read fails if it makes no progress for half of the page's remaining time, within these bounds.
  * On a slow link, an early retry would only compete with the response that is still arriving. */
-#define PAGE_STALL_MIN_NS (2000 * CLIENT_MS_NS)
-#define PAGE_STALL_MAX_NS (30000 * CLIENT_MS_NS)
+#define PAGE_STALL_MIN_NS (2000 * MS_NS)
+#define PAGE_STALL_MAX_NS (30000 * MS_NS)
 
 enum {
     PAGE_RECENT_MS = 10 * 60 * 1000, /* younger records are assumed to be stored in time order */

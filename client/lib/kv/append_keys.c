@@ -9,6 +9,8 @@
  */
 #include "client/lib/kv/append_keys.h"
 
+#include <internal/base/quantities.h>
+
 enum {
     POOLS_MAX = 8,
     KEYS_MAX = 5 << 16,      /* in all pools of a client, with 24 bytes each */
@@ -22,11 +24,11 @@ enum {
     SKIPPED_RUNS_MAX = 8     /* per append */
 };
 
-#define PERIOD_NS (2000 * CLIENT_MS_NS)
+#define PERIOD_NS (2000 * MS_NS)
 /* The keys of a pool that has not been used for this long are discarded. */
-#define POOL_UNUSED_NS (10000 * CLIENT_MS_NS)
+#define POOL_UNUSED_NS (10000 * MS_NS)
 /* Runs avoid a replica that has not served requests for this long. */
-#define REPLICA_STALLED_NS (500 * CLIENT_MS_NS)
+#define REPLICA_STALLED_NS (500 * MS_NS)
 
 struct pooled_key {
     struct pooled_key *next;

@@ -22,14 +22,16 @@
  * watch. */
 #include "client/lib/map/etcd_watch.h"
 
+#include <internal/base/quantities.h>
+
 #include "client/lib/map/map_update.h"
 
-#define ETCD_WATCH_FIRST_NS   (1000 * CLIENT_MS_NS)
-#define ETCD_WATCH_CHECK_NS   (1000 * CLIENT_MS_NS)
-#define ETCD_WATCH_PAUSE_NS   (100 * CLIENT_MS_NS)
-#define ETCD_WATCH_PAUSE_MAX  (5000 * CLIENT_MS_NS)
-#define ETCD_WATCH_PUSH_NS    (500 * CLIENT_MS_NS)
-#define ETCD_WATCH_REQUEST_NS (3000 * CLIENT_MS_NS)
+#define ETCD_WATCH_FIRST_NS   (1000 * MS_NS)
+#define ETCD_WATCH_CHECK_NS   (1000 * MS_NS)
+#define ETCD_WATCH_PAUSE_NS   (100 * MS_NS)
+#define ETCD_WATCH_PAUSE_MAX  (5000 * MS_NS)
+#define ETCD_WATCH_PUSH_NS    (500 * MS_NS)
+#define ETCD_WATCH_REQUEST_NS (3000 * MS_NS)
 
 struct etcd_watch {
     struct etcd_op *op;     /* the op in flight, or NULL */

@@ -19,6 +19,8 @@
  * cannot commit at all, the map is forced (map_force.c). */
 #include "client/lib/map/map_update.h"
 
+#include <internal/base/quantities.h>
+
 #include "client/lib/map/map_draft.h"
 #include "client/lib/map/map_force.h"
 #include "client/lib/map/map_update_internal.h"
@@ -27,13 +29,13 @@
 #define MAP_UPDATE_TRIES 16u
 /* The most attempts if the node at the authority's address has an unexpected incarnation. */
 #define MAP_UPDATE_INCARNATION_TRIES 5u
-#define MAP_UPDATE_PAUSE_NS          (200 * CLIENT_MS_NS)
+#define MAP_UPDATE_PAUSE_NS          (200 * MS_NS)
 /* The pause after KHO_EBUSY. A node stores one map at a time, which takes a few disk writes. */
-#define MAP_UPDATE_BUSY_NS (20 * CLIENT_MS_NS)
+#define MAP_UPDATE_BUSY_NS (20 * MS_NS)
 /* How often to check whether enough nodes have connected for the update. */
-#define MAP_UPDATE_CONNECT_NS (5 * CLIENT_MS_NS)
+#define MAP_UPDATE_CONNECT_NS (5 * MS_NS)
 /* How long to wait for the remaining nodes once a majority has the map. */
-#define MAP_UPDATE_GRACE_NS (500 * CLIENT_MS_NS)
+#define MAP_UPDATE_GRACE_NS (500 * MS_NS)
 
 /* For each phase, a bit mask of the phases that may follow it. */
 static const uint8_t map_update_transitions[] = {
@@ -522,7 +524,7 @@ void map_update_retry(struct client *client, struct map_update *update, int caus
     map_force_nodes_free(client, update);
     map_update_set_phase(update, MAP_UPDATE_PAUSE);
 
-    uint64_t wait_ns = pause ? MAP_UPDATE_PAUSE_NS : CLIENT_MS_NS;
+    uint64_t wait_ns = pause ? MAP_UPDATE_PAUSE_NS : MS_NS;
     /* Add jitter, so that two admins who force maps do not collide again. */
     if (map_force_needed(client, update))
         wait_ns += kho_random_below(&client->random, MAP_UPDATE_PAUSE_NS);

@@ -14,19 +14,21 @@
  * RELAY_PAUSE_MAX_NS, and starts from the minimum when another map or node needs the relay. */
 #include "client/lib/map/relay.h"
 
+#include <internal/base/quantities.h>
+
 #include "client/lib/base/quorum.h"
 #include "client/lib/map/map_update.h"
 #include "client/lib/rpc/epoch.h"
 
-#define RELAY_DELAY_NS     (100 * CLIENT_MS_NS) /* delay of the first round; jitter can double it */
-#define RELAY_ROUND_NS     (200 * CLIENT_MS_NS)
-#define RELAY_PAUSE_MAX_NS (5000 * CLIENT_MS_NS)
-#define RELAY_RECENT_NS    (500 * CLIENT_MS_NS) /* how long a reported epoch counts as recent */
+#define RELAY_DELAY_NS     (100 * MS_NS) /* delay of the first round; jitter can double it */
+#define RELAY_ROUND_NS     (200 * MS_NS)
+#define RELAY_PAUSE_MAX_NS (5000 * MS_NS)
+#define RELAY_RECENT_NS    (500 * MS_NS) /* how long a reported epoch counts as recent */
 /* A node that sends nothing for this long while a request is in flight counts as not serving. A
  * node that is merely busy sends heartbeats more often. */
-#define RELAY_SILENT_NS (1200 * CLIENT_MS_NS)
-#define RELAY_PUSH_NS   (3000 * CLIENT_MS_NS)
-#define RELAY_DRAIN_NS  (200 * CLIENT_MS_NS) /* how long a closing client waits for responses */
+#define RELAY_SILENT_NS (1200 * MS_NS)
+#define RELAY_PUSH_NS   (3000 * MS_NS)
+#define RELAY_DRAIN_NS  (200 * MS_NS) /* how long a closing client waits for responses */
 
 struct relay {
     uint64_t round_ns; /* when the next round is due, or CLIENT_NEVER */

@@ -11,12 +11,14 @@
 #include <inttypes.h>
 #include <stdarg.h>
 
+#include <internal/base/quantities.h>
+
 #include "client/lib/rpc/cause.h"
 
 /* The shortest time between two reports that the same peer is down. */
-#define EVENTS_OUTAGE_QUIET_NS (30000 * CLIENT_MS_NS)
+#define EVENTS_OUTAGE_QUIET_NS (30000 * MS_NS)
 /* A problem that has not occurred for this long is over, and is reported again if it returns. */
-#define EVENTS_INCIDENT_QUIET_NS (60000 * CLIENT_MS_NS)
+#define EVENTS_INCIDENT_QUIET_NS (60000 * MS_NS)
 
 /* --- Changes of state ------------------------------------------------------------------------- */
 

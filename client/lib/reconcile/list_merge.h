@@ -7,6 +7,8 @@
 #ifndef KHO_CLIENT_LIB_RECONCILE_LIST_MERGE_H
 #define KHO_CLIENT_LIB_RECONCILE_LIST_MERGE_H
 
+#include <internal/base/quantities.h>
+
 #include "client/lib/base/quorum.h"
 #include "client/lib/rpc/routing.h"
 
@@ -15,7 +17,7 @@
 #define MERGE_RECORD_BYTES_MAX (8u << 20)
 #define MERGE_LIMIT_MAX        4096u
 /* A shard that has not served requests for this long is queried only if a quorum needs it. */
-#define MERGE_SILENCE_NS (100 * CLIENT_MS_NS)
+#define MERGE_SILENCE_NS (100 * MS_NS)
 
 /* A position in listing order: by partition, then by fingerprint. */
 struct position {

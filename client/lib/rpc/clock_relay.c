@@ -8,11 +8,12 @@
  * Failed requests are not repeated. A caller that still needs the relay starts another one. */
 #include "client/lib/rpc/clock_relay.h"
 
+#include <internal/base/quantities.h>
 #include <internal/proto/clock_statement.h>
 #include <internal/proto/map_signature.h>
 
-#define RELAY_INTERVAL_NS (200 * CLIENT_MS_NS)
-#define RELAY_TIMEOUT_NS  (10000 * CLIENT_MS_NS)
+#define RELAY_INTERVAL_NS (200 * MS_NS)
+#define RELAY_TIMEOUT_NS  (10000 * MS_NS)
 
 static void relay_frame(struct client *client, struct request *request,
                         const struct wire_header *header, const uint8_t *body, size_t len,

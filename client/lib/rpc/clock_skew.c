@@ -4,6 +4,8 @@
  * sends another. */
 #include "client/lib/rpc/clock_skew.h"
 
+#include <internal/base/quantities.h>
+
 #include "client/lib/rpc/request.h"
 
 /* The most nodes whose clocks are compared to determine the cluster's time. */
@@ -11,7 +13,7 @@ enum { SKEW_SAMPLES_MAX = 15 };
 
 /* A sample is a node's last reported wall time. One that is older than this is ignored, because the
  * node's clock may have been set since. */
-static const uint64_t SKEW_SAMPLE_AGE_MAX_NS = 60000 * CLIENT_MS_NS;
+static const uint64_t SKEW_SAMPLE_AGE_MAX_NS = 60000 * MS_NS;
 
 static bool has_sample(const struct session *session, struct kho_now now)
 {

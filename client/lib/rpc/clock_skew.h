@@ -8,6 +8,8 @@
 #ifndef KHO_CLIENT_LIB_RPC_CLOCK_SKEW_H
 #define KHO_CLIENT_LIB_RPC_CLOCK_SKEW_H
 
+#include <internal/base/quantities.h>
+
 #include "client/lib/rpc/types.h"
 
 struct skew_reference {
@@ -23,7 +25,7 @@ struct skew_reference {
 static inline uint64_t skew_node_time(const struct session *session, struct kho_now now)
 {
     uint64_t age_ns = now.mono_ns - kho_min(session->wall_received_ns, now.mono_ns);
-    return session->wall_ms == 0 ? 0 : session->wall_ms + age_ns / CLIENT_MS_NS;
+    return session->wall_ms == 0 ? 0 : session->wall_ms + age_ns / MS_NS;
 }
 
 /* Returns the time that stands in for a node that has not been heard: that of the client's clock,

@@ -12,10 +12,12 @@
 #ifndef KHO_CLIENT_LIB_RPC_DEFERRAL_H
 #define KHO_CLIENT_LIB_RPC_DEFERRAL_H
 
+#include <internal/base/quantities.h>
+
 #include "client/lib/rpc/types.h"
 
-#define DEFERRAL_MIN_NS (10 * CLIENT_MS_NS)
-#define DEFERRAL_MAX_NS (200 * CLIENT_MS_NS)
+#define DEFERRAL_MIN_NS (10 * MS_NS)
+#define DEFERRAL_MAX_NS (200 * MS_NS)
 
 enum { DEFERRAL_REPEAT_BYTES = 64 << 10 }; /* the puts that are repeated after a pause */
 

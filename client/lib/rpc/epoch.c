@@ -5,12 +5,14 @@
  * shows that the node is ahead too, and further nodes are then probed at once. */
 #include "client/lib/rpc/epoch.h"
 
+#include <internal/base/quantities.h>
+
 #include "client/lib/rpc/hooks.h"
 
 /* The most nodes that are probed at a time. Each of them may respond with the whole map. */
 #define EPOCH_PROBES_MAX 5u
-#define EPOCH_WAIT_MIN   (2 * CLIENT_MS_NS)
-#define EPOCH_WAIT_MAX   (1000 * CLIENT_MS_NS)
+#define EPOCH_WAIT_MIN   (2 * MS_NS)
+#define EPOCH_WAIT_MAX   (1000 * MS_NS)
 
 struct epoch_view epoch_view(const struct client *client, uint32_t node, struct kho_now now)
 {

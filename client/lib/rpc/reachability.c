@@ -7,17 +7,19 @@
  * fails or stays unanswered. */
 #include "client/lib/rpc/reachability.h"
 
+#include <internal/base/quantities.h>
+
 #include "client/lib/rpc/activity.h"
 #include "client/lib/rpc/cause.h"
 
 /* If a timer is handled at least this late, the process is assumed to have been paused. */
-#define REACHABILITY_PAUSE_NS (250 * CLIENT_MS_NS)
+#define REACHABILITY_PAUSE_NS (250 * MS_NS)
 /* A node that has been down for this long counts as failing. If most nodes are failing, routing.c
  * queries the seeds. That happens before the nodes are declared unreachable, so that a newer map
  * can arrive in time for the calls that wait. */
-#define REACHABILITY_FAILING_NS (500 * CLIENT_MS_NS)
+#define REACHABILITY_FAILING_NS (500 * MS_NS)
 /* The cap on the wait on one connection, because it may be lost without any error. */
-#define REACHABILITY_WAIT_MAX_NS (120000 * CLIENT_MS_NS)
+#define REACHABILITY_WAIT_MAX_NS (120000 * MS_NS)
 
 /* --- Verdicts --------------------------------------------------------------------------------- */
 
@@ -98,8 +100,8 @@ bool session_lost(const struct client *client, const struct session *session, st
 
     /* A node may be unable to store the map at all. Waiting for it without end would hide from a
      * listing that the other replicas need repair. */
-    return !worth_waiting_for(client, session) || now.mono_ns - session->epoch_refused_since_ns >=
-                                                      client->default_deadline_ms * CLIENT_MS_NS;
+    return !worth_waiting_for(client, session) ||
+           now.mono_ns - session->epoch_refused_since_ns >= client->default_deadline_ms * MS_NS;
 }
 
 bool session_overloaded(const struct session *session)
@@ -159,7 +161,7 @@ static bool node_needed(const struct client *client, const struct session *sessi
 /* Returns how long a slow node may take although a quorum could do without it. */
 static uint64_t patience_ns(const struct client *client)
 {
-    return client->needs_all_nodes ? client->default_deadline_ms * CLIENT_MS_NS : 0;
+    return client->needs_all_nodes ? client->default_deadline_ms * MS_NS : 0;
 }
 
 uint64_t reachability_grace_end(const struct client *client, const struct session *session)
@@ -184,7 +186,7 @@ static uint64_t silence_ns(const struct client *client, const struct session *se
 static uint64_t handshake_ns(const struct client *client, const struct session *session)
 {
     bool needed = session->awaited || client->needs_all_nodes;
-    uint64_t wanted_ns = needed ? client->default_deadline_ms * CLIENT_MS_NS : 0;
+    uint64_t wanted_ns = needed ? client->default_deadline_ms * MS_NS : 0;
     return kho_min(kho_max(wanted_ns, SESSION_HELLO_NS), REACHABILITY_WAIT_MAX_NS);
 }
 

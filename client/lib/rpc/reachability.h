@@ -28,13 +28,15 @@
 #ifndef KHO_CLIENT_LIB_RPC_REACHABILITY_H
 #define KHO_CLIENT_LIB_RPC_REACHABILITY_H
 
+#include <internal/base/quantities.h>
+
 #include "client/lib/rpc/types.h"
 
-#define REACHABILITY_ATTEMPT_NS (1000 * CLIENT_MS_NS)
+#define REACHABILITY_ATTEMPT_NS (1000 * MS_NS)
 /* How long a quorum that relies on an unconfirmed replica waits for another one (R16.8), and how
  * often the call meanwhile checks whether that one is down. */
-#define UNCONFIRMED_WAIT_NS (2000 * CLIENT_MS_NS)
-#define UNCONFIRMED_POLL_NS (20 * CLIENT_MS_NS)
+#define UNCONFIRMED_WAIT_NS (2000 * MS_NS)
+#define UNCONFIRMED_POLL_NS (20 * MS_NS)
 
 /* Returns the time since which the node has not served our requests, because it is not connected,
  * has not responded to a request, or refuses our epoch. Returns CLIENT_NEVER if none of these

@@ -1,12 +1,14 @@
 /* refusal.c: owns the times in endpoint->refusal (refusal.h). Nothing in it can fail. */
 #include "client/lib/rpc/refusal.h"
 
+#include <internal/base/quantities.h>
+
 #include "client/lib/rpc/activity.h"
 #include "client/lib/rpc/cause.h"
 
 /* A session backs off for at least this long, so a node with one shard gets no further pause. */
 #define REFUSAL_PAUSE_MIN (SESSION_BACKOFF_MAX / 2)
-#define REFUSAL_PAUSE_MAX (60000 * CLIENT_MS_NS)
+#define REFUSAL_PAUSE_MAX (60000 * MS_NS)
 /* A growing pause is the time since the refusal began, divided by this. */
 #define REFUSAL_PAUSE_DIVISOR 4u
 

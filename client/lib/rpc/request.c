@@ -7,13 +7,15 @@
  * A dropped request keeps its entry until the response arrives, so that ids are never confused. */
 #include "client/lib/rpc/request.h"
 
+#include <internal/base/quantities.h>
+
 #include "client/lib/rpc/activity.h"
 #include "client/lib/rpc/cause.h"
 #include "client/lib/rpc/deferral.h"
 #include "client/lib/rpc/reachability.h"
 
-#define REQUEST_SLACK_MAX_NS     (30000 * CLIENT_MS_NS)
-#define REQUEST_DEFERRAL_KEPT_NS (2000 * CLIENT_MS_NS)
+#define REQUEST_SLACK_MAX_NS     (30000 * MS_NS)
+#define REQUEST_DEFERRAL_KEPT_NS (2000 * MS_NS)
 
 static void request_finish(struct client *client, struct request *request, int status,
                            struct kho_now now)

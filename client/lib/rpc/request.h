@@ -2,10 +2,12 @@
 #ifndef KHO_CLIENT_LIB_RPC_REQUEST_H
 #define KHO_CLIENT_LIB_RPC_REQUEST_H
 
+#include <internal/base/quantities.h>
+
 #include "client/lib/rpc/types.h"
 
 /* The timeout of a request that is then repeated or sent to another node (see `stall_ns`). */
-#define REQUEST_TIMEOUT_NS (3000 * CLIENT_MS_NS)
+#define REQUEST_TIMEOUT_NS (3000 * MS_NS)
 
 /* Queues a request on the given session, which may be a seed's. To address a node of the map, use
  * request_send() in routing.h. */

@@ -2,6 +2,8 @@
 #ifndef KHO_CLIENT_LIB_RPC_ROUTING_H
 #define KHO_CLIENT_LIB_RPC_ROUTING_H
 
+#include <internal/base/quantities.h>
+
 #include "client/lib/rpc/session.h"
 
 /* Checks the signature of a map against the current map and client->newer_map (R10). A client
@@ -48,8 +50,8 @@ void routing_tick(struct client *client, struct kho_now now);
 /* routing_refresh() requests a newer map from the authority, and from two other nodes in case the
  * authority is unreachable. It starts at most one refresh per ROUTING_PAUSE_NS, and returns true
  * if one is in progress. Calls wait for it for ROUTING_REFRESH_NS. */
-#define ROUTING_PAUSE_NS      (50 * CLIENT_MS_NS)
-#define ROUTING_REFRESH_NS    (1000 * CLIENT_MS_NS)
+#define ROUTING_PAUSE_NS      (50 * MS_NS)
+#define ROUTING_REFRESH_NS    (1000 * MS_NS)
 #define ROUTING_REFRESH_NODES 3u
 bool routing_refresh(struct client *client, struct kho_now now);
 /* Returns true if the call should wait for the next refresh, and has the time for that. A refresh
@@ -58,7 +60,7 @@ bool routing_refresh_precedes(const struct client *client, const struct call *ca
 /* A call whose collection is not in the client's map sends no request, so no node tells it that the
  * map is outdated. This function requests a newer map for such a call. If it returns true, the call
  * must look again after ROUTING_POLL_NS. Otherwise it ends with KHO_ENOCOLLECTION. */
-#define ROUTING_POLL_NS (10 * CLIENT_MS_NS)
+#define ROUTING_POLL_NS (10 * MS_NS)
 bool routing_seek_collection(struct client *client, const struct call *call, struct kho_now now);
 /* Connects to an address outside the map, to learn from its HELLO which node is there. MAP requests
  * may be sent on its session for shard 0. Returns NULL if memory runs out. */

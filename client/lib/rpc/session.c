@@ -14,6 +14,8 @@
  * (refusal.h). */
 #include "client/lib/rpc/session.h"
 
+#include <internal/base/quantities.h>
+
 #include "client/lib/base/send_buffer.h"
 #include "client/lib/rpc/cause.h"
 #include "client/lib/rpc/deferral.h"
@@ -185,8 +187,7 @@ static void session_backoff(struct client *client, struct session *session, stru
     /* The first attempt after the grace period decides whether the node is unreachable, so the
      * backoff must not delay it. No such decision is due for an overloaded node, or for a slow one
      * that the client has chosen to wait for. */
-    uint64_t decisive_ns =
-        kho_max(reachability_grace_end(client, session), now.mono_ns + CLIENT_MS_NS);
+    uint64_t decisive_ns = kho_max(reachability_grace_end(client, session), now.mono_ns + MS_NS);
     if (!session->unreachable && !session->awaited && !session_overloaded(session))
         session->retry_ns = kho_min(session->retry_ns, decisive_ns);
 
@@ -709,8 +710,7 @@ void sessions_renew(struct client *client, struct kho_now now)
     /* The timer is set in every step, because the wall clock may have been changed. */
     uint64_t next_s = client->trust_next_s;
     uint64_t wait_ms = kho_min(next_s - now_s, RENEWAL_WAIT_MAX_S) * 1000 - now.wall_ms % 1000;
-    client->trust_due_ns =
-        next_s == UINT64_MAX ? CLIENT_NEVER : now.mono_ns + wait_ms * CLIENT_MS_NS;
+    client->trust_due_ns = next_s == UINT64_MAX ? CLIENT_NEVER : now.mono_ns + wait_ms * MS_NS;
 }
 
 /* --- Time ------------------------------------------------------------------------------------- */

@@ -15,6 +15,8 @@
 #ifndef KHO_CLIENT_LIB_RPC_TYPES_H
 #define KHO_CLIENT_LIB_RPC_TYPES_H
 
+#include <internal/base/quantities.h>
+
 #include "client/lib/base/context.h"
 
 struct request;
@@ -131,12 +133,12 @@ enum session_renewal {
 #define SESSION_KEY_OP_FRAMES_MAX 64u  /* frames in flight that carry replica ops */
 #define SESSION_BYTES_MAX         (8u << 20)
 #define SESSION_SENDS_MAX         2u
-#define SESSION_SILENCE_MIN       (2000 * CLIENT_MS_NS)
-#define SESSION_SILENCE_MAX       (5000 * CLIENT_MS_NS)
-#define SESSION_CONNECT_NS        (3000 * CLIENT_MS_NS)  /* timeout for TCP to connect */
-#define SESSION_HELLO_NS          (10000 * CLIENT_MS_NS) /* timeout for TLS, and again for HELLO */
-#define SESSION_BACKOFF_MIN       (50 * CLIENT_MS_NS)
-#define SESSION_BACKOFF_MAX       (2000 * CLIENT_MS_NS)
+#define SESSION_SILENCE_MIN       (2000 * MS_NS)
+#define SESSION_SILENCE_MAX       (5000 * MS_NS)
+#define SESSION_CONNECT_NS        (3000 * MS_NS)  /* timeout for TCP to connect */
+#define SESSION_HELLO_NS          (10000 * MS_NS) /* timeout for TLS, and again for HELLO */
+#define SESSION_BACKOFF_MIN       (50 * MS_NS)
+#define SESSION_BACKOFF_MAX       (2000 * MS_NS)
 /* For the first attempts, the backoff is at most the option unavailable_after divided by this. A
  * node therefore gets at least this many connection attempts before it is declared unreachable, if
  * each fails at once. */
@@ -144,11 +146,11 @@ enum session_renewal {
 /* After a node refuses our epoch, reads and writes pause before they try it again. The pause is
  * half of the time since its first refusal, within these limits. It starts short, because usually a
  * new map is about to reach all nodes. */
-#define SESSION_BEHIND_MIN (2 * CLIENT_MS_NS)
-#define SESSION_BEHIND_NS  (200 * CLIENT_MS_NS)
+#define SESSION_BEHIND_MIN (2 * MS_NS)
+#define SESSION_BEHIND_NS  (200 * MS_NS)
 /* The pause before reads and writes retry a node that has a newer epoch. It is long because the
  * node will never serve our epoch again, and each refusal carries its whole map. */
-#define SESSION_AHEAD_NS (10000 * CLIENT_MS_NS)
+#define SESSION_AHEAD_NS (10000 * MS_NS)
 
 /* One request in flight. If `used` is set and `request` is NULL, the owner has dropped the request,
  * and the response will be ignored. */

@@ -3,6 +3,7 @@
  * there up to the mount point.
  *
  * Failure: a limit that cannot be read is treated as absent. */
+#include <internal/base/quantities.h>
 #include <internal/base/resources.h>
 
 #include <limits.h>
@@ -14,8 +15,6 @@
 #include <unistd.h>
 
 #include <internal/base/base.h>
-
-static const uint64_t MIB = 1u << 20;
 
 static FILE *open_in(const char *directory, const char *name)
 {

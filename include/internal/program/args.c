@@ -1,6 +1,7 @@
 /* args.c: parses a command line according to the tables of options, and converts the options'
  * values. The error for an invalid value names the option or the line that set it, the value and
  * what is allowed. */
+#include <internal/base/quantities.h>
 #include <internal/program/args.h>
 
 #include <stdarg.h>
@@ -10,8 +11,6 @@
 #include <internal/program/help.h>
 #include <internal/program/printable.h>
 
-#define HOUR_MS UINT64_C(3600000)
-#define DAY_MS  (24 * HOUR_MS)
 #define YEAR_MS (DAY_MS * 1461 / 4)
 
 bool args_fail(const struct args *args, const char *format, ...)

@@ -4,11 +4,12 @@
  * on elapsed time, then compares each condition with its state at the previous check. */
 #include "node/server/admin/health.h"
 
+#include <internal/base/quantities.h>
+
 #include "node/base/disk_remedy.h"
 #include "node/rpc/auditing.h"
 
-static const uint64_t NS_PER_MS = 1000000;
-static const uint64_t CHECK_INTERVAL_NS = 1000000000;
+static const uint64_t CHECK_INTERVAL_NS = SECOND_NS;
 /* A series of refused clients ends after this long without a refusal. */
 static const uint64_t REFUSAL_GAP_NS = 5000000000;
 
@@ -71,7 +72,7 @@ static const struct condition {
 /* Returns the wall time minus the monotonic time. It changes only if the wall clock jumps. */
 static uint64_t wall_clock_offset_ms(struct kho_now now)
 {
-    return now.wall_ms - now.mono_ns / NS_PER_MS;
+    return now.wall_ms - now.mono_ns / MS_NS;
 }
 
 void health_start(struct health *health, struct kho_now now)
@@ -143,7 +144,7 @@ static bool writes_waiting(const struct server *server)
 /* Returns the time since `since_ns` if that is long enough to be a stall, else 0. */
 static uint64_t stalled_ms(uint64_t since_ns, struct kho_now now)
 {
-    uint64_t waited_ms = (now.mono_ns - kho_min(since_ns, now.mono_ns)) / NS_PER_MS;
+    uint64_t waited_ms = (now.mono_ns - kho_min(since_ns, now.mono_ns)) / MS_NS;
     return waited_ms >= KHO_STALL_MS ? waited_ms : 0;
 }
 
@@ -178,7 +179,7 @@ void health_stats(const struct server *server, uint64_t *stats)
     wire_clock_stats((int64_t)(wall_clock_offset_ms(now) - health->cluster_clock_offset_ms), stats);
 
     /* Every new map reaches some nodes later than others, so a short lag is not reported. */
-    if (map_lagging(server) && now.mono_ns - health->behind_since_ns >= KHO_MAP_LAG_MS * NS_PER_MS)
+    if (map_lagging(server) && now.mono_ns - health->behind_since_ns >= KHO_MAP_LAG_MS * MS_NS)
         stats[STAT_epochs_behind] = health->cluster_epoch - health->behind_epoch;
 }
 

@@ -5,7 +5,7 @@
  * gives the last bucket an upper bound. */
 #include "node/store/log/commit_latency.h"
 
-static const uint64_t MINUTE_NS = 60000000000ull;
+#include <internal/base/quantities.h>
 
 void commit_latency_advance(struct commit_latency *latency, uint64_t now_ns)
 {

@@ -8,6 +8,8 @@
  * (R4). */
 #include "node/store/log/prealloc.h"
 
+#include <internal/base/quantities.h>
+
 #include "node/store/format/manifest_keys.h"
 
 enum {
@@ -219,7 +221,7 @@ static void abandon(struct prealloc *prealloc, int error)
     start_step(prealloc, STEP_CLOSE, OP_CLOSE_FILE);
 }
 
-static const uint64_t RETRY_NS = 1000000000ull;
+static const uint64_t RETRY_NS = SECOND_NS;
 
 /* Schedules a retry after a transient failure to open the file. A file that was going to be reused
  * is removed. */

@@ -1,9 +1,11 @@
 /* client_load.c: samples the clients' load (client_load.h). Nothing here can fail. */
 #include "node/store/maintenance/client_load.h"
 
+#include <internal/base/quantities.h>
+
 #include "node/base/env.h"
 
-static const uint64_t SAMPLE_NS = 1000000000ull;
+static const uint64_t SAMPLE_NS = SECOND_NS;
 enum {
     LASTING_S = 3600,
     BUSY_RECORDS_PER_S = 5000,

@@ -4,13 +4,15 @@
  * be read is tried once more before its records count as lost. */
 #include "node/store/maintenance/compaction.h"
 
+#include <internal/base/quantities.h>
+
 #include "node/store/maintenance/victim.h"
 #include "node/store/state/damage.h"
 #include "node/store/state/usage.h"
 
-static const uint64_t CHECK_NS = 1000000000ull;
-static const uint64_t MEMORY_WAIT_NS = 1000000000ull; /* how long to wait for memory */
-static const uint64_t POSTPONE_NS = 60000000000ull;   /* how long a postponed segment is skipped */
+static const uint64_t CHECK_NS = SECOND_NS;
+static const uint64_t MEMORY_WAIT_NS = SECOND_NS;   /* how long to wait for memory */
+static const uint64_t POSTPONE_NS = 60000000000ull; /* how long a postponed segment is skipped */
 /* If clients have been idle for SEAL_IDLE_NS, a badly packed current segment is sealed so that it
  * can be compacted. That is costly, so it happens at most once per SEAL_INTERVAL_NS. */
 static const uint64_t SEAL_IDLE_NS = 30000000000ull;

@@ -4,12 +4,14 @@
  * later resumes at the same record. After a failed read, it starts the victim again. */
 #include "node/store/maintenance/copier.h"
 
+#include <internal/base/quantities.h>
+
 #include "node/store/log/log_space.h"
 #include "node/store/read/liveness.h"
 #include "node/store/state/usage.h"
 
 static const uint64_t RETRY_NS = 10000000ull;
-static const uint64_t REREAD_NS = 1000000000ull;
+static const uint64_t REREAD_NS = SECOND_NS;
 enum { COPIES_PER_BLOCK = BLOCK_RAW_MAX / (KHO_RECORD_HEADER + 1) };
 
 #define OUT_COPIES_BYTES (COPIES_PER_BLOCK * sizeof(struct record_copy))

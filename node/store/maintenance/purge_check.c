@@ -1,11 +1,13 @@
 /* purge_check.c: checks records against tombstones, and tracks the passes (see purge_check.h). */
 #include "node/store/maintenance/purge_check.h"
 
+#include <internal/base/quantities.h>
+
 #include "node/store/state/usage.h"
 
 /* A quick or disabled scrub does not shorten the time after which a tombstone is overdue. */
 static const uint64_t OVERDUE_MIN_MS = 42ull * 24 * 3600 * 1000;
-static const uint64_t WATCH_NS = 1000000000ull, WATCH_AGAIN_NS = 100000000ull;
+static const uint64_t WATCH_NS = SECOND_NS, WATCH_AGAIN_NS = 100000000ull;
 
 uint64_t purge_check_cutoff(const struct store_state *shared, struct kho_now now)
 {

@@ -4,10 +4,12 @@
  * are therefore skipped, and a sample is abandoned if a read fails or memory is short. */
 #include "node/store/maintenance/sampling.h"
 
+#include <internal/base/quantities.h>
+
 #include "node/store/read/liveness.h"
 #include "node/store/state/usage.h"
 
-static const uint64_t CHECK_NS = 1000000000ull;
+static const uint64_t CHECK_NS = SECOND_NS;
 static const uint64_t PAUSE_NS = 50000000ull; /* between two segments */
 
 enum {

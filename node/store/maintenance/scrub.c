@@ -2,10 +2,12 @@
  * lack of memory, is not damage. The check of the segment then starts again later. */
 #include "node/store/maintenance/scrub.h"
 
+#include <internal/base/quantities.h>
+
 #include "node/store/format/footer.h"
 #include "node/store/state/damage.h"
 
-static const uint64_t POLL_NS = 1000000000ull;
+static const uint64_t POLL_NS = SECOND_NS;
 static const double OVERDUE_NS_PER_BYTE = 1e9 / (16 << 20);
 
 void scrub_init(struct scrub *scrub, struct store_state *shared, const struct log *log,

@@ -11,6 +11,7 @@
 
 #include "node/store/read/liveness.h"
 
+#include <internal/base/quantities.h>
 #include <internal/proto/block_codec.h>
 
 enum {
@@ -21,7 +22,7 @@ enum {
     PACKED_MAX = LZ4_COMPRESSBOUND(BLOCK_RAW_MAX),
     BUFFER_BYTES = BLOCK_RAW_MAX + STAGED_MAX + PACKED_MAX
 };
-static const uint64_t IDLE_NS = 1000000000ull;
+static const uint64_t IDLE_NS = SECOND_NS;
 
 void stream_init(struct stream *stream, struct store_state *shared)
 {

@@ -3,6 +3,8 @@
 #ifndef KHO_TESTS_LIB_CLIENT_FAKE_CLUSTER_H
 #define KHO_TESTS_LIB_CLIENT_FAKE_CLUSTER_H
 
+#include <internal/base/quantities.h>
+
 #include "client/admin/calls.h"
 #include "tests/lib/client/fake_node.h"
 
@@ -185,7 +187,7 @@ static bool fake_step(struct fake_cluster *cluster)
  * that reports to `until` has completed. */
 static void fake_run(struct fake_cluster *cluster, uint64_t ms, const struct fake_done *until)
 {
-    uint64_t end = cluster->now.mono_ns + ms * CLIENT_MS_NS;
+    uint64_t end = cluster->now.mono_ns + ms * MS_NS;
     uint32_t idle_steps = 0;
     for (;;) {
         if (until != NULL && until->completed)
@@ -206,9 +208,9 @@ static void fake_run(struct fake_cluster *cluster, uint64_t ms, const struct fak
         at = kho_min(at, end);
         uint64_t passed = at - cluster->now.mono_ns;
         cluster->now.mono_ns = at;
-        cluster->now.wall_ms += passed / CLIENT_MS_NS;
+        cluster->now.wall_ms += passed / MS_NS;
         for (int i = 0; i < FAKE_NODES; i++)
-            cluster->nodes[i].wall_ms += passed / CLIENT_MS_NS;
+            cluster->nodes[i].wall_ms += passed / MS_NS;
         if (at == end) {
             fake_step(cluster);
             return;
@@ -352,7 +354,7 @@ static inline void fake_outdated_first_map(struct fake_cluster *cluster)
 /* Returns the virtual milliseconds that have passed since `since_ns`. */
 static inline uint64_t fake_elapsed_ms(const struct fake_cluster *cluster, uint64_t since_ns)
 {
-    return (cluster->now.mono_ns - since_ns) / CLIENT_MS_NS;
+    return (cluster->now.mono_ns - since_ns) / MS_NS;
 }
 
 /* Returns a cluster that holds the key "k", and whose client is connected to all nodes. The events

@@ -5,9 +5,8 @@
 #include "client/admin/repair/repair_state.h"
 
 #include <errno.h>
+#include <internal/base/quantities.h>
 #include <internal/proto/wire_codec.h>
-
-enum { HOUR_MS = 3600 * 1000 };
 
 static struct cluster_options cas_options(uint32_t nodes)
 {

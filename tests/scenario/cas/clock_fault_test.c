@@ -2,12 +2,13 @@
  * hostile service cannot move the logical clocks (R15). */
 #include "tests/scenario/lib/story.h"
 
+#include <internal/base/quantities.h>
 #include <internal/proto/erasure.h>
 
 #include "client/lib/feed/cursor.h"
 #include "client/lib/rpc/clock_relay.h"
 
-static const int64_t HOUR_MS = 3600 * 1000, DECADE_MS = 10 * KHO_YEAR_MS;
+static const int64_t DECADE_MS = 10 * KHO_YEAR_MS;
 
 static struct fake_crypto writer_crypto, reader_crypto;
 static struct sim_client *writer, *reader;

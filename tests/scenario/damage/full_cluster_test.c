@@ -6,7 +6,9 @@
 
 #include <stdio.h>
 
-enum { MIB = 1 << 20, SEGMENT_BYTES = 2 * MIB, RESERVE_BYTES = 4 * SEGMENT_BYTES };
+#include <internal/base/quantities.h>
+
+enum { SEGMENT_BYTES = 2 * MIB, RESERVE_BYTES = 4 * SEGMENT_BYTES };
 enum { BATCH = 16, KEY_BYTES_MAX = 1000, VALUE_BYTES_MAX = 20000, RECORDS_MAX = 200000 };
 
 /* The sizes of numbered records. Neither their keys nor their values compress. */

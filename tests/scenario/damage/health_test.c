@@ -1,8 +1,8 @@
 /* health_test.c: an unhealthy node shows it in its statistics, and logs the start and the end of
  * each condition exactly once. */
-#include "tests/scenario/lib/story.h"
+#include <internal/base/quantities.h>
 
-static const int64_t DAY_MS = 24 * 3600 * 1000;
+#include "tests/scenario/lib/story.h"
 
 /* The log lines of all nodes since begin() returned, each as "<node index>: <text>". */
 static char log_text[1 << 16];

@@ -4,7 +4,9 @@
 
 #include <stdio.h>
 
-enum { MIB = 1 << 20, VALUE_BYTES = 20000, BATCH = 16, SMALL_PUTS_MAX = 20000 };
+#include <internal/base/quantities.h>
+
+enum { VALUE_BYTES = 20000, BATCH = 16, SMALL_PUTS_MAX = 20000 };
 enum { SEGMENT_BYTES = 4 * MIB, RESERVE_BYTES = 8 * MIB, RECORDS = 1600 };
 enum { DELETES_MAX = 5000 };
 

@@ -1,12 +1,12 @@
 /* verdict_test.c: the health call predicts what gets and puts really do in every partition. */
 #include <errno.h>
 
+#include <internal/base/quantities.h>
 #include <internal/proto/key.h>
 
 #include "tests/scenario/lib/story.h"
 
 enum { PARTITIONS = 16, NODES = 5, SHARDS = 2, VALUE_BYTES = 64, RUNS = 60 };
-static const int64_t DAY_MS = 24 * 3600 * 1000;
 
 enum fault {
     FAULT_NONE,

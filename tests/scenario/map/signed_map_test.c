@@ -2,13 +2,11 @@
  * sign them. */
 #include "tests/scenario/lib/story.h"
 
+#include <internal/base/quantities.h>
 #include <internal/proto/map_signature.h>
 
 #include "client/lib/map/signing.h"
 #include "tests/scenario/map/forged_map.h"
-
-#define DAY_S  UINT64_C(86400)
-#define DAY_MS INT64_C(86400000)
 
 /* `other` is a second admin, and `service` may write the collection "records". */
 static struct fake_crypto other, service;

@@ -6,9 +6,10 @@
 
 #include <errno.h>
 #include <internal/base/family.h>
+#include <internal/base/quantities.h>
 #include <internal/proto/erasure.h>
 
-enum { SECRET_SEED = 4242, SECRET_BYTES = 300, HOUR_MS = 3600 * 1000 };
+enum { SECRET_SEED = 4242, SECRET_BYTES = 300 };
 
 /* The erased key. Its value has the counter T0, and its tombstone T0 + 1. */
 static struct rig_key secret_key(void)

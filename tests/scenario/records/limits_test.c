@@ -1,9 +1,10 @@
 /* limits_test.c: a buggy client sends extreme numbers, and does no permanent damage. */
 #include "tests/scenario/lib/story.h"
 
+#include <internal/base/quantities.h>
 #include <internal/proto/map.h>
 
-static const uint64_t DAY_MS = 86400000, CENTURY_MS = 3155760000000;
+static const uint64_t CENTURY_MS = 3155760000000;
 
 /* Returns the version counter that is `ms` milliseconds ahead of node 0's clock. */
 static uint64_t counter_ahead(struct story *s, uint64_t ms)

@@ -1,7 +1,7 @@
 /* settings_test.c: the settings of a collection, and the time by which its records expire. */
-#include "tests/scenario/lib/story.h"
+#include <internal/base/quantities.h>
 
-enum { DAY_S = 86400, DAY_MS = 86400000 };
+#include "tests/scenario/lib/story.h"
 
 static const struct kho_collection_info permits = {.name = "permits",
                                                    .separator = -1,

@@ -5,13 +5,14 @@
  * permanent damage. */
 #include "tests/sim/workload/buggy_client.h"
 
+#include <internal/base/quantities.h>
 #include <internal/proto/map_signature.h>
 
 #include "tests/sim/check/access_check.h"
 #include "tests/sim/cluster/raw_conn.h"
 #include "tests/sim/workload/verdict.h"
 
-enum { DEADLINE_MS = 20000, HOUR_MS = 3600 * 1000, CLOCK_STEP_MS = 2000 };
+enum { DEADLINE_MS = 20000, CLOCK_STEP_MS = 2000 };
 
 /* --- Among other faults ----------------------------------------------------------------------- */
 

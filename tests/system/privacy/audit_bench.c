@@ -10,6 +10,7 @@
 #include <inttypes.h>
 #include <sys/stat.h>
 
+#include <internal/base/quantities.h>
 #include <internal/base/units.h>
 
 #include "tests/lib/archive_site.h"
@@ -17,7 +18,7 @@
 
 /* A block of the national cluster has about this many requests, and a response this many blocks. */
 enum { BLOCK_REQUESTS = 13, RESPONSE_BLOCKS = 40 };
-enum { GROUPS = 100000000, KEYS_PER_REQUEST_MAX = 512, DAY_MS = 86400000 };
+enum { GROUPS = 100000000, KEYS_PER_REQUEST_MAX = 512 };
 
 enum { MIRROR_CALL = 1, BACKUPS_PER_DAY = 288 };
 

@@ -33,6 +33,8 @@
  * full. */
 #include "client/lib/kv/quorum/ballot.h"
 
+#include <internal/base/quantities.h>
+
 #include "client/lib/kv/quorum/draw.h"
 #include "client/lib/kv/quorum/fullness.h"
 #include "client/lib/kv/quorum/unconfirmed.h"
@@ -45,14 +47,14 @@
 /* Above that minimum, the mean pause is at most this many round trips. It halves after a tenth of
  * the time from the first loss to the deadline, or after BALLOT_BACKOFF_HALVING_NS if shorter. */
 #define BALLOT_BACKOFF_ROUND_TRIPS 16u
-#define BALLOT_BACKOFF_HALVING_NS  (1000 * CLIENT_MS_NS)
+#define BALLOT_BACKOFF_HALVING_NS  (1000 * MS_NS)
 /* The nodes forget a contender after 2 s. The pause of a busy key is shorter than that too. */
-#define BALLOT_QUEUED_PAUSE_MAX_NS (800 * CLIENT_MS_NS)
+#define BALLOT_QUEUED_PAUSE_MAX_NS (800 * MS_NS)
 #define BALLOT_BUSY_TURNS          25u /* the turns of an overloaded key per timeout */
 /* A write whose condition seems false has little to wait for, so this limits its position. */
 #define BALLOT_READING_POSITION_MAX 16u
 /* After a replica has refused a proposal, the extra time to wait for replicas that promised. */
-#define BALLOT_COMMIT_WAIT_NS (1000 * CLIENT_MS_NS)
+#define BALLOT_COMMIT_WAIT_NS (1000 * MS_NS)
 
 /* The replicas of a ballot, grouped by what can still be expected from them. */
 struct ballot_view {

@@ -5,6 +5,8 @@
  * nodes' time as it can. Nothing here can fail. */
 #include "client/lib/kv/quorum/draw.h"
 
+#include <internal/base/quantities.h>
+
 #include "client/lib/kv/quorum/fullness.h"
 #include "client/lib/kv/replica/congestion.h"
 #include "client/lib/kv/replica/proof.h"
@@ -15,7 +17,7 @@
 #define DRAW_AHEAD_MAX_MS  10000u
 #define DRAW_RECENT_MS     1000u
 /* If the replicas' clocks disagree, the longest wait for the time of a further replica. */
-#define DRAW_CLOCK_WAIT_NS (500 * CLIENT_MS_NS)
+#define DRAW_CLOCK_WAIT_NS (500 * MS_NS)
 /* How far a non-admin client's ballot may be ahead of a node's clock (R11.7). */
 #define DRAW_READER_LEAD_MS 15000u
 #define DRAW_WRITER_LEAD_MS 30000u
@@ -30,7 +32,7 @@ static bool draw_has_report(const struct key_op *key_op, uint32_t k, struct kho_
     /* While waiting for the nodes' times, accept a report that was recent when we asked. */
     uint64_t asked_ns = key_op->state == KEY_OP_AWAITING_CLOCKS ? ballot->drawn_ns : now.mono_ns;
     return session->wall_ms != 0 &&
-           session->wall_received_ns + KHO_BALLOT_AGE_MAX_MS * CLIENT_MS_NS >= asked_ns;
+           session->wall_received_ns + KHO_BALLOT_AGE_MAX_MS * MS_NS >= asked_ns;
 }
 
 /* Returns the latest time that the clocks of a quorum have reached, or 0 if too few replicas have
@@ -195,8 +197,7 @@ void draw_ballot(struct client *client, struct key_op *key_op, uint64_t wall_ms,
     uint64_t floor = draw_floor(client, key_op, time_ms);
 
     /* If writes have lately been too slow for a fence, this one need not find that out again. */
-    uint64_t lead_ms =
-        kho_min(congestion_lead_ns(client, key_op, now) / CLIENT_MS_NS, DRAW_AHEAD_MAX_MS);
+    uint64_t lead_ms = kho_min(congestion_lead_ns(client, key_op, now) / MS_NS, DRAW_AHEAD_MAX_MS);
     time_ms += kho_max(ballot->ahead_ms, lead_ms);
     const uint64_t born_ms = draw_born_ms(key_op);
     ballot->version = born_ms != 0 ? draw_aged(client, floor, time_ms, born_ms)
@@ -303,9 +304,9 @@ void draw_note_loss(const struct client *client, struct key_op *key_op, struct k
     if (ballot->position != 0)
         took_ns = kho_min(took_ns, 2 * (uint64_t)ballot->fastest_ns);
     if (ballot->contention == BALLOT_OVERTAKEN && took_ns > PROPOSER_PATIENCE_NS) {
-        uint64_t ahead_ns = congestion_window_next_lead_ns(ballot->ahead_ms * CLIENT_MS_NS, took_ns,
+        uint64_t ahead_ns = congestion_window_next_lead_ns(ballot->ahead_ms * MS_NS, took_ns,
                                                            key_op->record.stored_len);
-        ballot->ahead_ms = (uint16_t)kho_min(ahead_ns / CLIENT_MS_NS, DRAW_AHEAD_MAX_MS);
+        ballot->ahead_ms = (uint16_t)kho_min(ahead_ns / MS_NS, DRAW_AHEAD_MAX_MS);
     }
 
     if (ballot->contention == BALLOT_OVERTAKEN && ballot->losses >= 2 &&

@@ -27,16 +27,18 @@
  * Nothing here can fail. If no other replica is reachable, a hedge sends nothing. */
 #include "client/lib/kv/quorum/hedge.h"
 
+#include <internal/base/quantities.h>
+
 #include "client/lib/kv/quorum/read.h"
 #include "client/lib/kv/replica/replica_op.h"
 
-#define HEDGE_AFTER_MIN    CLIENT_MS_NS
+#define HEDGE_AFTER_MIN    MS_NS
 #define HEDGE_COST         20u
 #define HEDGE_BURST_MAX    512u
 #define HEDGE_SLOW_FACTOR  4u
 #define HEDGE_LARGE_FACTOR 10u
-#define HEDGE_SLOW_NS      (2000 * CLIENT_MS_NS)   /* how long a slow node is avoided */
-#define HEDGE_LARGE_NS     (600000 * CLIENT_MS_NS) /* how long more large values are expected */
+#define HEDGE_SLOW_NS      (2000 * MS_NS)   /* how long a slow node is avoided */
+#define HEDGE_LARGE_NS     (600000 * MS_NS) /* how long more large values are expected */
 
 static const enum replica_op_kind hedge_kinds[] = {REPLICA_OP_READ, REPLICA_OP_PROBE};
 
@@ -143,7 +145,7 @@ static uint64_t hedge_patience_ns(const struct client *client, const struct key_
     uint64_t lag_ns =
         KHO_MUTATION(hedge_ignores_lag) ? 0 : hedge_quorum_lag_ns(client, key_op, now);
     if (lag_ns != 0 && KHO_MUTATION(no_late_hedge))
-        return 3600000 * CLIENT_MS_NS;
+        return 3600000 * MS_NS;
     return QUORUM_LAG_FACTOR * lag_ns;
 }
 

@@ -6,10 +6,12 @@
  * must report exactly that version. */
 #include "client/lib/kv/quorum/write.h"
 
+#include <internal/base/quantities.h>
+
 #include "client/lib/kv/quorum/read.h"
 #include "client/lib/kv/replica/replica_op.h"
 
-#define WRITER_PARENT_WAIT_MIN_NS (80 * CLIENT_MS_NS) /* enough for a read from a slow disk */
+#define WRITER_PARENT_WAIT_MIN_NS (80 * MS_NS) /* enough for a read from a slow disk */
 
 static const struct version writer_unbounded = {KHO_COUNTER_MAX, UINT32_MAX};
 

@@ -2,13 +2,15 @@
 #ifndef KHO_CLIENT_LIB_KV_STATE_PROPOSER_H
 #define KHO_CLIENT_LIB_KV_STATE_PROPOSER_H
 
+#include <internal/base/quantities.h>
+
 #include "client/lib/kv/state/types.h"
 
 /* How long a read waits for the replicas to agree: the longer of these two durations. */
-#define PROPOSER_PATIENCE_NS          (20 * CLIENT_MS_NS)
+#define PROPOSER_PATIENCE_NS          (20 * MS_NS)
 #define PROPOSER_PATIENCE_ROUND_TRIPS UINT64_C(4)
 /* The cap on a measured round trip, so that one stalled response does not inflate later waits. */
-#define PROPOSER_ROUND_TRIP_MAX_NS (200 * CLIENT_MS_NS)
+#define PROPOSER_ROUND_TRIP_MAX_NS (200 * MS_NS)
 #define BALLOT_LOSSES_MAX          8u /* the count of a key op's lost ballots stops at this value */
 
 /* This bit of a ballot's writer id marks a rewrite. It tells the next writer that the record's

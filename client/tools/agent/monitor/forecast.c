@@ -7,9 +7,9 @@
 #include <stdlib.h>
 
 #include <internal/base/base.h>
+#include <internal/base/quantities.h>
 
 enum resource { DISK, MEMORY, RESOURCES };
-enum { DAY_MS = 24 * 3600 * 1000 };
 
 struct forecast_sample {
     uint64_t at_ms;

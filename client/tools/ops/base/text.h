@@ -7,6 +7,8 @@
 
 #include <kho/kho.h>
 
+#include <internal/base/quantities.h>
+
 /* A buffer for a formatted number, duration or version. */
 struct small_text {
     char text[48];
@@ -35,7 +37,7 @@ const char *zoned_time(uint64_t at_ms, struct small_text *text);
 const char *utc_time(uint64_t at_ms, const char *format, struct small_text *text)
     __attribute__((format(strftime, 2, 0)));
 
-enum { DAY_S = 86400, YEAR_S = DAY_S * 1461 / 4 };
+enum { YEAR_S = DAY_S * 1461 / 4 };
 /* Formats a duration exactly, in the largest unit that divides it: "90s", "36h", "5y". */
 const char *period_text(uint32_t seconds, struct small_text *text);
 /* Formats a rounded period with its unit spelled out: "6 minutes", "5 years". */

@@ -9,9 +9,11 @@
 #include <strings.h>
 #include <time.h>
 
+#include <internal/base/quantities.h>
+
 #include "client/tools/ops/base/text.h"
 
-enum { MINUTE_S = 60, HOUR_S = 3600, OFFSET_MIN_S = -12 * HOUR_S, OFFSET_MAX_S = 14 * HOUR_S };
+enum { OFFSET_MIN_S = -12 * HOUR_S, OFFSET_MAX_S = 14 * HOUR_S };
 
 /* A time as it is written. */
 struct written {

@@ -8,13 +8,14 @@
 
 #include <internal/base/clock.h>
 #include <internal/base/file_limit.h>
+#include <internal/base/quantities.h>
 #include <internal/base/resources.h>
 #include <internal/base/units.h>
 
 #include "client/tools/ops/base/memory.h"
 #include "client/tools/ops/cluster/topology.h"
 
-enum { SECOND_NS = 1000000000, SUPERVISE_NS = SECOND_NS / 20 };
+enum { SUPERVISE_NS = SECOND_NS / 20 };
 enum { LANE_RATE = 16 << 20 }; /* the bytes per second that one lane moves even on a slow core */
 enum { CLIENT_FILES = 16 };    /* a client's event loop and its lane's files, without connections */
 

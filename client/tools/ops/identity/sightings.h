@@ -4,10 +4,11 @@
 
 #include <string.h>
 
+#include <internal/base/quantities.h>
+
 #include "client/tools/ops/base/memory.h"
 #include "client/tools/ops/identity/identity.h"
 
-enum { SECOND_MS = 1000 };
 enum { SUCCESSORS_MAX = 256 }; /* ends a search that forged sightings lead in a circle */
 
 #define SIGHTING_FOREACH(one, timeline)                                                            \

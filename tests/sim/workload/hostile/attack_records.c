@@ -6,9 +6,11 @@
  *
  * It knows where each signature came from, and so whether a write deserves to be stored. A write
  * that does is still an attack: the checks of the history and the disks judge its effect. */
+#include <internal/base/quantities.h>
+
 #include "tests/sim/workload/hostile/hostile_internal.h"
 
-enum { PROOF_MAX = 2 * VNET_NODES_MAX, FORGED_VALUE_BYTES = 64, HOUR_MS = 3600 * 1000 };
+enum { PROOF_MAX = 2 * VNET_NODES_MAX, FORGED_VALUE_BYTES = 64 };
 
 /* Signatures that nodes have made for one record and version, with one map. */
 struct proof {

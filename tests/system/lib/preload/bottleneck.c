@@ -19,11 +19,12 @@
 #include <time.h>
 #include <unistd.h>
 
+#include <internal/base/quantities.h>
+
 #define EXPORTED __attribute__((visibility("default")))
 
 enum { UNLIMITED = -1, STALL_POLL_US = 10000 };
 
-static const int64_t SECOND_NS = 1000000000;
 /* A thread that wakes up late may make up for this much, so the rate holds on a busy machine. */
 static const int64_t SLACK_NS = 20000000;
 

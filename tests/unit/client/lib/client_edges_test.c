@@ -1,5 +1,7 @@
 /* client_edges_test.c: tests the client core under combinations of faults: calls that end while a
  * map is installed, slow steps, and responses that no correct node sends. */
+#include <internal/base/quantities.h>
+
 #include "tests/lib/client/fake_cluster.h"
 
 /* Runs for `ms` milliseconds and keeps a node reachable by requesting its map regularly. */
@@ -66,7 +68,7 @@ static void test_long_step(void **state)
     fake_run(cluster, 1000, NULL);
     fake_submit(cluster, CLIENT_PUT, "people", "a", "2", NULL, 0, &put);
     client_step_end(cluster->client, cluster->now);
-    cluster->now.mono_ns += 3000 * CLIENT_MS_NS;
+    cluster->now.mono_ns += 3000 * MS_NS;
     while ((op = client_next_op(cluster->client)) != NULL)
         fake_op(cluster, op);
     client_tick(cluster->client, cluster->now);
@@ -88,7 +90,7 @@ static void test_long_step(void **state)
             fake_run(cluster, 60, &other);
     }
     assert_true(put.completed);
-    assert_in_range((cluster->now.mono_ns - since) / CLIENT_MS_NS, 1900, 2300);
+    assert_in_range((cluster->now.mono_ns - since) / MS_NS, 1900, 2300);
     fake_destroy(cluster);
 }
 
@@ -142,7 +144,7 @@ static void test_overwritten_all_the_time(void **state)
             /* The reader's promise stops the other writer. */
             if (cluster->nodes[node].prepares == 0)
                 fake_put_on_node(cluster, node, "a", value, counter++);
-            cluster->now.mono_ns += CLIENT_MS_NS;
+            cluster->now.mono_ns += MS_NS;
             fake_step(cluster);
         }
         assert_true(done.completed);
@@ -277,7 +279,7 @@ static void forged_round(struct fake_cluster *cluster, struct kho_random *random
                 forge_out(random, conn, 4);
         }
         fake_step(cluster);
-        cluster->now.mono_ns += 3 * CLIENT_MS_NS;
+        cluster->now.mono_ns += 3 * MS_NS;
     }
     fake_run(cluster, 8000, NULL);
     for (uint32_t i = 0; i < KHO_COUNT_OF(dones); i++)

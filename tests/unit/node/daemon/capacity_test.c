@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-static const uint64_t MIB = 1u << 20, GIB = 1u << 30;
+#include <internal/base/quantities.h>
 
 /* A volume needs space for three segments per shard, plus the reserved free space. On a small
  * volume, the default segment size is reduced. */

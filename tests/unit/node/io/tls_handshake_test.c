@@ -7,13 +7,12 @@
 #include <unistd.h>
 
 #include <internal/base/clock.h>
+#include <internal/base/quantities.h>
 #include <internal/base/resources.h>
 #include <internal/proto/wire_codec.h>
 
 #include "tests/lib/certs.h"
 #include "tests/lib/unit.h"
-
-#define SECOND_NS ((uint64_t)1000000000)
 
 enum { SHARDS = 16, CLIENTS = 3 * SHARDS, STARTED_PER_SOURCE = 32 };
 

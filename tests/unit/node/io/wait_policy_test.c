@@ -1,8 +1,10 @@
 /* wait_policy_test.c: tests when a shard polls, sleeps or coalesces, on a simulated clock. */
+#include <internal/base/quantities.h>
+
 #include "node/io/engine/wait_policy.h"
 #include "tests/lib/unit.h"
 
-enum { US_NS = 1000, MS_NS = 1000000, POLL_NS = 50 * US_NS, STEP_NS = 50 * US_NS, FIRST_FD = 20 };
+enum { POLL_NS = 50 * US_NS, STEP_NS = 50 * US_NS, FIRST_FD = 20 };
 
 struct waiter {
     struct wait_policy policy;

@@ -11,8 +11,8 @@
 
 #include <internal/base/base.h>
 #include <internal/base/mutation.h>
+#include <internal/base/quantities.h>
 
-enum { SECOND_MS = 1000, MINUTE_MS = 60 * SECOND_MS, HOUR_MS = 60 * MINUTE_MS };
 enum {
     ROUNDS_PER_INTERVAL = 5,
     ROUND_PAUSE_MIN_MS = 100,

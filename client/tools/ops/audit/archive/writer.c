@@ -18,6 +18,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <internal/base/quantities.h>
 #include <internal/proto/audit_directory.h>
 
 #include "client/tools/ops/audit/archive/pack.h"
@@ -26,8 +27,6 @@
 #include "client/tools/ops/base/directory.h"
 #include "client/tools/ops/base/memory.h"
 #include "client/tools/ops/base/tally.h"
-
-#define DAY_MS UINT64_C(86400000)
 
 /* A hostile node can invent data directories, and must not be able to make the head too large. */
 enum { UNCOLLECTED_MAX = 256 };

@@ -3,8 +3,9 @@
 #include "tests/lib/unit.h"
 
 #include <internal/api/repair.h>
+#include <internal/base/quantities.h>
 
-enum { MS = 1000000, MIB = 1 << 20, SECONDS = 20, STEPS = 8 };
+enum { MS = 1000000, SECONDS = 20, STEPS = 8 };
 
 /* A shard on which a repair always has work. */
 struct lane {

@@ -4,7 +4,9 @@
 
 #include <errno.h>
 
-#define MS CLIENT_MS_NS
+#include <internal/base/quantities.h>
+
+#define MS MS_NS
 
 static struct fake_cluster *open_with(uint32_t hedge_ms)
 {

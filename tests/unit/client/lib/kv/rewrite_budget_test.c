@@ -1,5 +1,7 @@
 /* rewrite_budget_test.c: tests that concurrent stats hold only a few large values if they must
  * rewrite them, and that none of them is left waiting. */
+#include <internal/base/quantities.h>
+
 #include "client/lib/kv/state/rewrite_budget.h"
 #include "tests/lib/client/fake_cluster.h"
 
@@ -60,7 +62,7 @@ static struct fake_cluster *open_disagreeing(size_t value_len)
     for (size_t i = 0; i < STATS; i++)
         put_on_first_node(cluster, keys[i], value_len, 1);
 
-    cluster->nodes[0].delay_ns = cluster->nodes[1].delay_ns = CLIENT_MS_NS;
+    cluster->nodes[0].delay_ns = cluster->nodes[1].delay_ns = MS_NS;
     large.peak = 0;
     return cluster;
 }

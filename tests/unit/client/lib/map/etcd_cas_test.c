@@ -1,6 +1,8 @@
 /* etcd_cas_test.c: tests etcd as the map authority: the rules for accepting the map that etcd
  * stores, map updates despite lost responses, the transfer of authority in both directions, and the
  * watch. */
+#include <internal/base/quantities.h>
+
 #include "client/lib/map/etcd_cas.h"
 #include "tests/lib/client/fake_cluster.h"
 
@@ -400,7 +402,7 @@ static void lose_swap_and_refuse(struct fake_cluster *cluster, int refusal, stru
     create_begin(cluster, "new", 5000, done);
     while (etcd.swaps == 0)
         if (!fake_step(cluster))
-            cluster->now.mono_ns += CLIENT_MS_NS;
+            cluster->now.mono_ns += MS_NS;
 
     etcd.ends_watch = true;
     etcd.refusal = refusal;

@@ -1,6 +1,8 @@
 /* map_update_test.c: tests the result of a map update if another admin's newer map reaches the
  * nodes first. It also tests readmission, and an address change of the map authority, and calls
  * whose map is replaced while they wait. */
+#include <internal/base/quantities.h>
+
 #include "client/admin/repair/repair_state.h"
 #include "client/lib/map/map_update_internal.h"
 #include "tests/lib/client/fake_cluster.h"
@@ -21,7 +23,7 @@ static void run_to_next(struct fake_cluster *cluster, int count)
     int have = 0;
     while (have < count) {
         if (!fake_step(cluster))
-            cluster->now.mono_ns += CLIENT_MS_NS;
+            cluster->now.mono_ns += MS_NS;
         for (have = 0; have < count && node_epoch(cluster, have) == 2;)
             have++;
     }
@@ -252,7 +254,7 @@ static void force_begin(struct fake_cluster *cluster, struct map_update *update)
     update->edit = make_b_authority;
     update->end = store_status;
     update->wake = ignore_wake;
-    update->deadline_ns = cluster->now.mono_ns + 60000 * CLIENT_MS_NS;
+    update->deadline_ns = cluster->now.mono_ns + 60000 * MS_NS;
     update->lost_authority = 0;
     assert_int_equal(map_update_start(cluster->client, update, cluster->now), 0);
 }

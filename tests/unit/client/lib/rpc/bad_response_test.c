@@ -5,6 +5,8 @@
 
 #include <errno.h>
 
+#include <internal/base/quantities.h>
+
 enum { LARGE = 300000, EXTRA_BYTES = 300000 };
 
 /* A modification of one response frame of the given type. */
@@ -270,7 +272,7 @@ static bool run_changed(struct fake_cluster *cluster, const struct change *chang
             changed = change_out(conn, change);
         }
         if (!fake_step(cluster))
-            cluster->now.mono_ns += CLIENT_MS_NS;
+            cluster->now.mono_ns += MS_NS;
     }
     assert_true(done->completed);
     return changed;

@@ -1,5 +1,7 @@
 /* epoch_test.c: tests how the client handles newer and older maps, other clusters, and nodes that
  * do not match the map. */
+#include <internal/base/quantities.h>
+
 #include "tests/lib/client/fake_cluster.h"
 
 /* A write that was sent in an older epoch may have been stored. While the new epoch refuses all
@@ -218,7 +220,7 @@ static void test_readmitted_node_responds_first(void **state)
     memset(cluster->nodes[0].incarnation.bytes, 99, 16);
     fake_node_map(cluster, 0, 2);
     cluster->nodes[0].durable = 0;
-    cluster->nodes[1].delay_ns = cluster->nodes[2].delay_ns = 200 * CLIENT_MS_NS;
+    cluster->nodes[1].delay_ns = cluster->nodes[2].delay_ns = 200 * MS_NS;
     fake_disconnect(cluster, 0);
     fake_run(cluster, 100, NULL);
     assert_int_equal(client_map(cluster->client)->epoch, 2);
@@ -241,7 +243,7 @@ static void test_call_waits_for_readmitted_majority(void **state)
     for (int i = 0; i < FAKE_NODES; i++) {
         fake_node_map(cluster, i, 2);
         cluster->nodes[i].durable = 0;
-        cluster->nodes[i].delay_ns = 200 * CLIENT_MS_NS;
+        cluster->nodes[i].delay_ns = 200 * MS_NS;
         fake_disconnect(cluster, i);
     }
     assert_int_equal(fake_call(cluster, CLIENT_PUT, "k", "w").first.status, 0);

@@ -6,6 +6,8 @@
 
 #include <errno.h>
 
+#include <internal/base/quantities.h>
+
 enum lie {
     TRUTH,
     REFUSES,
@@ -85,7 +87,7 @@ static void run_lying(struct fake_cluster *cluster, int node, enum lie lie, uint
             lie_in(conn, lie);
         }
         fake_step(cluster);
-        cluster->now.mono_ns += 5 * CLIENT_MS_NS;
+        cluster->now.mono_ns += 5 * MS_NS;
     }
 }
 
@@ -199,7 +201,7 @@ static void test_hello_is_not_sent(void **state)
                 fake_op(cluster, op);
             }
         }
-        cluster->now.mono_ns += CLIENT_MS_NS;
+        cluster->now.mono_ns += MS_NS;
     }
     assert_true(failed >= 1);
     fake_run(cluster, 5000, &get);
@@ -294,7 +296,7 @@ static void test_overload(void **state)
         fake_run(cluster, 100, NULL);
         fake_disconnect(cluster, 1);
         struct request request = {.type = WIRE_STATUS,
-                                  .deadline_ns = cluster->now.mono_ns + 1000 * CLIENT_MS_NS,
+                                  .deadline_ns = cluster->now.mono_ns + 1000 * MS_NS,
                                   .end = store_status,
                                   .owner = &status};
         assert_int_equal(request_send(cluster->client, &request, 1, 0, cluster->now), 0);

@@ -1,5 +1,7 @@
 /* reachability_test.c: tests when a node counts as unreachable, and when the client queries the
  * seeds again. */
+#include <internal/base/quantities.h>
+
 #include "tests/lib/client/fake_cluster.h"
 
 static void set_mute(struct fake_cluster *cluster, bool mute)
@@ -91,7 +93,7 @@ static void test_paused_client(void **state)
         }
         fake_submit(cluster, CLIENT_PUT, "people", "k", "w", NULL, 60000, &put);
         fake_run(cluster, 100, &put);
-        cluster->now.mono_ns += 30000 * CLIENT_MS_NS;
+        cluster->now.mono_ns += 30000 * MS_NS;
         fake_run(cluster, 1500, &put);
         assert_false(put.completed);
         set_mute(cluster, false);

@@ -5,6 +5,8 @@
 
 #include <errno.h>
 
+#include <internal/base/quantities.h>
+
 struct tracked {
     struct request request;
     int ends, frames, status;
@@ -41,7 +43,7 @@ static void send_request(struct fake_cluster *cluster, struct tracked *tracked, 
     tracked->request.end = tracked_end;
     tracked->request.owner = tracked;
     tracked->request.deadline_ns =
-        deadline_ms == 0 ? CLIENT_NEVER : cluster->now.mono_ns + deadline_ms * CLIENT_MS_NS;
+        deadline_ms == 0 ? CLIENT_NEVER : cluster->now.mono_ns + deadline_ms * MS_NS;
     assert_int_equal(
         request_send(cluster->client, &tracked->request, (uint32_t)node, 0, cluster->now), 0);
 }

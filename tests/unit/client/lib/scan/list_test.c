@@ -3,6 +3,8 @@
 
 #include <errno.h>
 
+#include <internal/base/quantities.h>
+
 enum { KEYS_MAX = 300, BIG = 150000 };
 
 /* The accumulated results of one or more pages. Keys are "r<number>". */
@@ -216,7 +218,7 @@ static void test_damaged_and_down(void **state)
     assert_true(fake_elapsed_ms(cluster, since) < 5000);
     cluster->nodes[1].down = false;
     fake_run(cluster, 5000, NULL);
-    cluster->nodes[1].delay_ns = 20 * CLIENT_MS_NS;
+    cluster->nodes[1].delay_ns = 20 * MS_NS;
     list_begin(cluster, &page, "people", 100, 0);
     fake_run(cluster, 10, NULL);
     assert_false(page.done.completed);

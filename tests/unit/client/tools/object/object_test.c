@@ -13,13 +13,14 @@
 #include <internal/api/repair.h>
 #include <internal/base/clock.h>
 #include <internal/base/object_summary.h>
+#include <internal/base/quantities.h>
 #include <internal/proto/key.h>
 #include <kho/object.h>
 
 #include "client/tools/object/sweep.h"
 #include "client/tools/object/upload.h"
 
-enum { MIB = OBJECT_CHUNK_SIZE, RECORDS_MAX = 21000, CALLS_MAX = 16, HOUR_MS = 3600000 };
+enum { RECORDS_MAX = 21000, CALLS_MAX = 16 };
 
 /* --- The stand-in ----------------------------------------------------------------------------- */
 

@@ -1,5 +1,7 @@
 /* victim_test.c: tests that compaction packs loose segments, and applies the compression of each
  * collection. */
+#include <internal/base/quantities.h>
+
 #include "node/store/maintenance/victim.h"
 #include "tests/lib/node/overwrite_rig.h"
 
@@ -196,7 +198,6 @@ static uint64_t room_in_copies(struct rig *rig, uint64_t end, uint64_t largest_b
  */
 static void the_end_of_an_early_seal_is_room(void **state)
 {
-    enum { MIB = 1 << 20 };
     struct rig *rig = *state;
     start(rig);
     assert_in_range(room_in_copies(rig, 20 * MIB, MIB), 11 * MIB, 12 * MIB);

@@ -1,4 +1,6 @@
 /* block_cache_test.c: tests the block cache's memory limits, pinning and eviction. */
+#include <internal/base/quantities.h>
+
 #include "node/base/env.h"
 #include "node/store/format/location.h"
 #include "node/store/read/block_cache.h"
@@ -163,7 +165,7 @@ static void shrink_all(struct cache *cache)
 static void test_memory_shared(void **state)
 {
     (void)state;
-    enum { MIB = 1 << 20, ALL = 64 * MIB, LEFT = 24 * MIB, LEAST = ALL / 32 };
+    enum { ALL = 64 * MIB, LEFT = 24 * MIB, LEAST = ALL / 32 };
     struct shard_env env;
     struct cache *cache;
     env_init(&env, ALL, 1);

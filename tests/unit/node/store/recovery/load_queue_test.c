@@ -1,9 +1,11 @@
 /* load_queue_test.c: tests that the queue builds the same index as single insertions do, whatever
  * the entries and the memory budget are. */
+#include <internal/base/quantities.h>
+
 #include "node/store/recovery/load_queue.h"
 #include "tests/lib/unit.h"
 
-enum { PARTITIONS = 256, COLLECTIONS = 3, MIB = 1 << 20 };
+enum { PARTITIONS = 256, COLLECTIONS = 3 };
 
 struct fixture {
     struct shard_env env, model_env;

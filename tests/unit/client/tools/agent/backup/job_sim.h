@@ -5,11 +5,11 @@
 #ifndef KHO_TESTS_UNIT_CLIENT_TOOLS_AGENT_BACKUP_JOB_SIM_H
 #define KHO_TESTS_UNIT_CLIENT_TOOLS_AGENT_BACKUP_JOB_SIM_H
 
+#include <internal/base/quantities.h>
+
 #include "client/tools/agent/backup/core/core.h"
 
-#define MINUTE_MS UINT64_C(60000)
-#define HOUR_MS   (60 * MINUTE_MS)
-#define WEEK_MS   (168 * HOUR_MS)
+#define WEEK_MS (168 * HOUR_MS)
 
 /* What can have a finding. */
 enum subject {

@@ -2,6 +2,7 @@
  * the events, the metrics and the responses of its site. */
 #include <stdlib.h>
 
+#include <internal/base/quantities.h>
 #include <internal/proto/wire.h>
 
 #include "client/tools/agent/monitor/events.h"
@@ -11,7 +12,7 @@
 #include "client/tools/agent/monitor/site.h"
 #include "tests/lib/unit.h"
 
-enum { NODES = 3, GIB = 1 << 30 };
+enum { NODES = 3 };
 
 /* Returns a histogram with `count` durations between 512 and 1,024 microseconds. */
 static struct kho_latency latency(uint64_t count)

@@ -12,11 +12,11 @@
 #include <cmocka.h>
 
 #include <internal/base/base.h>
+#include <internal/base/quantities.h>
 
 #define VIETNAM "ICT-7"
 #define GERMANY "CET-1CEST,M3.5.0,M10.5.0/3"
 
-#define HOUR_MS     UINT64_C(3600000)
 #define MIDNIGHT_MS UINT64_C(1769817600000) /* 2026-01-31 00:00 UTC */
 #define NOW_MS      (MIDNIGHT_MS - 1800000) /* 2026-01-31 06:30 in Vietnam */
 

@@ -7,6 +7,8 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include <internal/base/quantities.h>
+
 #include "client/tools/ops/audit/archive/index.h"
 #include "client/tools/ops/audit/archive/pack.h"
 #include "client/tools/ops/audit/archive/part_index.h"
@@ -15,8 +17,6 @@
 #include "client/tools/ops/audit/archive/verification.h"
 #include "tests/lib/archive_site.h"
 #include "tests/lib/unit.h"
-
-#define DAY_MS UINT64_C(86400000)
 
 /* The size of each item that block_add() makes. */
 enum {
