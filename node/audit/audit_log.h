@@ -14,7 +14,7 @@
 
 #include <internal/proto/map.h>
 
-enum audit_phase {
+enum audit_phase : uint8_t {
     AUDIT_LOADING,  /* the state file is being read */
     AUDIT_SCANNING, /* the blocks that are newer than the state file are being read */
     AUDIT_IDLE,     /* recovery is done; the log waits for its first signed map */
@@ -39,7 +39,7 @@ struct audit_position {
 struct audit_log {
     const struct shard_options *options; /* borrowed; a reload changes some of them */
     struct shard_env *env;
-    uint8_t phase; /* enum audit_phase */
+    enum audit_phase phase;
     struct audit_buffer buffer;
     /* The last map that was logged. If copying it failed, only its cluster and epoch are set. */
     struct map map;

@@ -20,7 +20,7 @@
 
 #include <internal/base/base.h>
 
-enum op_kind {
+enum op_kind : uint8_t {
     /* Opens `name` as handle `file`. The flags are OP_OPEN_CREATE (O_CREAT | O_EXCL, after
      * unlinking a leftover temporary file of that name) and OP_OPEN_DIRECT (O_DIRECT). The result
      * is 0 or -errno. */
@@ -61,9 +61,15 @@ enum {
 };
 
 /* The part of the core that receives an op's completion. */
-enum op_owner { OP_OWNER_STORE = 1, OP_OWNER_CONN, OP_OWNER_AUDIT };
+enum op_owner : uint8_t { OP_OWNER_STORE = 1, OP_OWNER_CONN, OP_OWNER_AUDIT };
 
-enum file_kind { FILE_SEGMENT = 1, FILE_MANIFEST, FILE_MAP, FILE_AUDIT, FILE_AUDIT_STATE };
+enum file_kind : uint8_t {
+    FILE_SEGMENT = 1,
+    FILE_MANIFEST,
+    FILE_MAP,
+    FILE_AUDIT,
+    FILE_AUDIT_STATE
+};
 
 /* The audit log uses the file handles below this number, and the store uses the others. */
 enum { FILE_HANDLES_AUDIT = 3 };
@@ -72,7 +78,7 @@ enum { FILE_HANDLES_AUDIT = 3 };
  * "manifest", "map", "audit-%016llx" or "audit-state", with ".new" appended for a temporary file.
  * `id` is 0 unless the name contains it. */
 struct file_name {
-    uint8_t kind; /* enum file_kind */
+    enum file_kind kind;
     bool temporary;
     uint64_t id;
 };
@@ -96,8 +102,8 @@ struct file_found {
 
 struct op {
     struct queue link; /* links the op in the outbox; afterwards the driver may use it */
-    uint8_t kind;      /* enum op_kind */
-    uint8_t owner;     /* enum op_owner */
+    enum op_kind kind;
+    enum op_owner owner;
     uint8_t flags;
     uint8_t purpose; /* tells the op's owner what to do on completion */
     int32_t file;

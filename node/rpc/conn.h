@@ -29,11 +29,11 @@ enum {
     CONN_RIGHTS_CACHED = 8 /* the collections for which a connection remembers its rights */
 };
 
-enum conn_phase { CONN_FREE = 0, CONN_OPEN, CONN_DRAINING, CONN_CLOSING };
+enum conn_phase : uint8_t { CONN_FREE = 0, CONN_OPEN, CONN_DRAINING, CONN_CLOSING };
 
 /* The reason why reading from the connection is paused. A "large value" is one that does not fit
  * into a frame, and therefore travels in several DATA frames. */
-enum conn_wait {
+enum conn_wait : uint8_t {
     CONN_WAIT_NOTHING = 0,
     CONN_WAIT_OWN_LIMIT,  /* too much is in flight or unsent; reading resumes at half the limit */
     CONN_WAIT_STORE,      /* the store has no capacity for more writes */
@@ -98,10 +98,10 @@ struct read_slot;
 struct conn {
     struct conn_shared *shared;
     int32_t handle;
-    uint8_t phase; /* enum conn_phase */
+    enum conn_phase phase;
     uint8_t ops_in_flight;
-    uint8_t wait_reason; /* enum conn_wait */
-    bool receiving;      /* whether the last OP_RECEIVE told the driver to read from the socket */
+    enum conn_wait wait_reason;
+    bool receiving; /* whether the last OP_RECEIVE told the driver to read from the socket */
     bool want_receiving;
     bool receive_op_in_flight;
     bool send_in_flight;

@@ -8,8 +8,8 @@
 struct tally {
     uint64_t received_ns;
     uint32_t entries;
-    uint8_t operation; /* enum wire_operation */
-    uint8_t result;    /* enum kho_request_result: the worst so far */
+    enum wire_operation operation;
+    uint8_t result; /* enum kho_request_result: the worst so far */
 };
 
 struct metrics {

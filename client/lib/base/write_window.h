@@ -40,7 +40,7 @@ enum {
 #define WRITE_WINDOW_PERIOD_NS UINT64_C(250000000)
 #define WRITE_WINDOW_PACED_NS  UINT64_C(2000000000)
 
-enum write_class { WRITES_OF_VALUES, WRITES_THAT_DELETE, WRITE_CLASSES };
+enum write_class : uint8_t { WRITES_OF_VALUES, WRITES_THAT_DELETE, WRITE_CLASSES };
 
 struct write_window {
     uint32_t limit, limit_max;

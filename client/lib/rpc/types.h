@@ -50,9 +50,9 @@ typedef void (*request_end_fn)(struct client *client, struct request *request, i
  * If the shard answers a record of a request with KHO_FRAME_COPY with KHO_EBUSY, the session
  * repeats the request after a pause (deferral.h), and the owner does not see that response. */
 struct request {
-    uint8_t type;   /* enum wire_type, except WIRE_DATA */
-    uint8_t flags;  /* KHO_FRAME_COPY, KHO_FRAME_ATTESTED; the session adds KHO_FRAME_MORE */
-    uint16_t count; /* number of entries */
+    enum wire_type type; /* except WIRE_DATA */
+    uint8_t flags;       /* KHO_FRAME_COPY, KHO_FRAME_ATTESTED; the session adds KHO_FRAME_MORE */
+    uint16_t count;      /* number of entries */
     /* True if the request contains reads or writes of a key-value call. It is then the first member
      * of a block from client_allocate(), which session_destroy() frees. Such a request keeps
      * waiting if the node is unreachable. */
@@ -123,7 +123,7 @@ enum session_state {
 };
 
 /* The progress of reconnecting in order to use newer certificates (trust.h). */
-enum session_renewal {
+enum session_renewal : uint8_t {
     SESSION_RENEWAL_NONE,
     SESSION_RENEWAL_DRAINING,  /* the session is up, but starts no request */
     SESSION_RENEWAL_CONNECTING /* the session makes one attempt to reconnect */
@@ -234,7 +234,7 @@ struct session {
 
     /* For reconnecting with newer certificates (trust.h). `crypto_serial` is the value of
      * client->crypto_serial at the latest connect. */
-    uint8_t renewal; /* enum session_renewal */
+    enum session_renewal renewal;
     uint32_t crypto_serial;
     uint64_t renew_s; /* when to reconnect to get the node's next certificate; Unix time */
 

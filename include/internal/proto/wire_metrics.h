@@ -7,7 +7,7 @@
 #include <internal/proto/wire.h>
 
 /* The groups in which requests are counted, in their order in STATUS. Add only at the end. */
-enum wire_operation {
+enum wire_operation : uint8_t {
     WIRE_OPERATION_WRITE,
     WIRE_OPERATION_READ,
     WIRE_OPERATION_PROBE,

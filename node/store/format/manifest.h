@@ -159,7 +159,7 @@ enum {
 #define DAMAGE_TO_END       UINT64_MAX
 #define MANIFEST_NO_SLOT    UINT32_MAX
 
-enum segment_state {
+enum segment_state : uint8_t {
     SEGMENT_FREE,     /* the slot has no segment */
     SEGMENT_CREATING, /* the file is being preallocated */
     SEGMENT_LISTED,   /* listed in the manifest */
@@ -219,8 +219,8 @@ struct segment {
     bool purge_unchecked;
     /* This segment is loosely packed, mixed or corrupt, so the log must seal it early. */
     bool seal_early;
-    bool separating;       /* the segment belongs to the running batch of separation.h */
-    uint8_t state;         /* enum segment_state */
+    bool separating; /* the segment belongs to the running batch of separation.h */
+    enum segment_state state;
     uint32_t older, newer; /* slots of its listed neighbours by id, or MANIFEST_NO_SLOT */
     int32_t file;
     bool open;         /* the file is open for reading */

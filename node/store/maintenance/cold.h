@@ -28,7 +28,7 @@
 
 enum { COLD_COMMIT_BYTES_MAX = 1 << 20 };
 
-enum cold_activity { COLD_IDLE, COLD_WRITES_COMMIT, COLD_WRITES_FOOTER, COLD_SYNCS };
+enum cold_activity : uint8_t { COLD_IDLE, COLD_WRITES_COMMIT, COLD_WRITES_FOOTER, COLD_SYNCS };
 
 struct cold {
     struct store_state *shared;
@@ -53,7 +53,7 @@ struct cold {
     struct footer_builder pending_footer;
 
     struct packer packer;
-    uint8_t activity; /* enum cold_activity */
+    enum cold_activity activity;
     struct op op;
     uint64_t commits_written, commit_bytes_written, footer_bytes_written; /* since startup */
 };

@@ -25,7 +25,7 @@ enum {
     COPIER_SLICE_BYTES = 128 << 10 /* the usual bytes to read, and to pack, per step */
 };
 
-enum copier_phase { COPIER_DONE, COPIER_READING, COPIER_DRAINING, COPIER_FLUSHING };
+enum copier_phase : uint8_t { COPIER_DONE, COPIER_READING, COPIER_DRAINING, COPIER_FLUSHING };
 
 /* What to copy. */
 struct copy_job {
@@ -64,7 +64,7 @@ struct copier {
     struct store_state *shared;
     struct log *log;
     struct cold cold;
-    uint8_t phase; /* enum copier_phase */
+    enum copier_phase phase;
     struct copy_job job;
     struct block_iter block_iter;
     uint32_t resume_offset; /* of the first uncopied record in the current block */

@@ -22,13 +22,13 @@
 #include "node/store/maintenance/copier.h"
 
 /* The most pressing kind of work that compaction has. */
-enum compaction_purpose { COMPACT_TO_RECLUSTER, COMPACT_TO_ERASE, COMPACT_TO_FREE_SPACE };
+enum compaction_purpose : uint8_t { COMPACT_TO_RECLUSTER, COMPACT_TO_ERASE, COMPACT_TO_FREE_SPACE };
 
 struct pace {
     const struct store_state *shared;
     const struct log *log;
     struct client_load clients;
-    uint8_t purpose; /* enum compaction_purpose */
+    enum compaction_purpose purpose;
     bool urgent;
     uint64_t next_ns; /* when the throttle allows the next slice */
 };

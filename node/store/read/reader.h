@@ -30,15 +30,6 @@ struct page {
     bool reserved; /* this is reader.reserved_page, which page_release() does not free */
 };
 
-/* How much is read around a block. A block is first read together with its neighbours. Each I/O
- * error narrows the range, so that a bad sector affects only the data in it. */
-enum fetch_part {
-    FETCH_SHARED, /* the block together with nearby blocks that other reads need */
-    FETCH_ALONE,  /* only this block, up to the size bound from its index entry */
-    FETCH_HEADER, /* only its header, which gives the exact length */
-    FETCH_EXACT   /* only this block, with the length from its header */
-};
-
 struct fetch {
     struct queue link; /* in a free list or in reader.active */
     uint8_t part;

@@ -25,14 +25,20 @@
 #include "node/store/recovery/footer_load.h"
 #include "node/store/recovery/readahead.h"
 
-enum replay_pass { REPLAY_PRESCAN, REPLAY_SEALED, REPLAY_COLD, REPLAY_TAIL, REPLAY_FINISHED };
+enum replay_pass : uint8_t {
+    REPLAY_PRESCAN,
+    REPLAY_SEALED,
+    REPLAY_COLD,
+    REPLAY_TAIL,
+    REPLAY_FINISHED
+};
 
 struct replay {
     struct store_state *shared;
     struct readahead readahead;
     struct index_load index_load;
     struct footer_load footer_load;
-    uint8_t pass; /* enum replay_pass */
+    enum replay_pass pass;
     uint32_t slot;
     struct identity identity; /* the identity that the current segment's headers must have */
     uint8_t step;             /* progress within the current segment (SLOT_*) */

@@ -27,6 +27,15 @@ struct received_block {
     uint32_t records;
 };
 
+/* How much is read around a block. A block is first read together with its neighbours. Each I/O
+ * error narrows the range, so that a bad sector affects only the data in it. */
+enum fetch_part : uint8_t {
+    FETCH_SHARED, /* the block together with nearby blocks that other reads need */
+    FETCH_ALONE,  /* only this block, up to the size bound from its index entry */
+    FETCH_HEADER, /* only its header, which gives the exact length */
+    FETCH_EXACT   /* only this block, with the length from its header */
+};
+
 /* One read. The caller zeroes the struct and fills in the fields from `collection` to `owner`. The
  * struct and `key` must stay valid until the read is done. If key_len is 0, the record is read by
  * fingerprint and `key` is not used. */
@@ -60,7 +69,7 @@ struct store_read {
     uint64_t location;
     uint32_t bytes; /* upper bound on the stored length of the block */
     bool paged;     /* true if `pin` is a struct page (reader.h), false if it is a cached block */
-    uint8_t part;   /* enum fetch_part: which part of the block is read */
+    enum fetch_part part; /* which part of the block is read */
 };
 
 /* The result of store_stream_next(). */

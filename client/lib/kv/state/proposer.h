@@ -17,13 +17,13 @@
  * origin may differ from its ballot, so that the origin must be read. */
 #define BALLOT_WRITER_REWRITE 1u
 
-enum ballot_kind {
+enum ballot_kind : uint8_t {
     BALLOT_WRITE,  /* it proposes the caller's record */
     BALLOT_REWRITE /* it proposes the record that was read */
 };
 
 /* The worst that the current round of a ballot has met. */
-enum ballot_contention {
+enum ballot_contention : uint8_t {
     BALLOT_UNCONTENDED,
     BALLOT_CONTENDED, /* a replica has refused this ballot, but may accept a later one */
     BALLOT_OVERTAKEN  /* a replica has refused it because of a higher promise */
@@ -39,9 +39,9 @@ struct ballot {
     uint64_t refused_after_ns;      /* its age when a replica first refused its proposal, or 0 */
     replica_mask_t promised, votes; /* `votes` omits the promises of suspects (R3) */
     replica_mask_t disk_full, index_full; /* the replicas that have said so (fullness.h) */
-    uint8_t highest_state;                /* enum wire_state of `highest` */
-    uint8_t kind;                         /* enum ballot_kind */
-    uint8_t contention;                   /* enum ballot_contention */
+    enum wire_state highest_state;        /* the state of `highest` */
+    enum ballot_kind kind;
+    enum ballot_contention contention;
     uint8_t position; /* the lowest that a replica has reported (wire.h), or 0 */
 
     /* What the earlier ballots mean for the next one (draw.c). */

@@ -21,7 +21,7 @@ struct request_frame;
 struct write_block;
 struct large_write;
 
-enum replica_op_stage {
+enum replica_op_stage : uint8_t {
     REPLICA_OP_IDLE,
     REPLICA_OP_WAITING, /* in session->waiting[kind], or in session->large_writes */
     REPLICA_OP_SENT,    /* in flight, in a request frame or as a large write */
@@ -29,14 +29,14 @@ enum replica_op_stage {
 };
 
 /* What a replica has told a read or a ballot about the key. */
-enum replica_report {
+enum replica_report : uint8_t {
     REPORT_NONE,
     REPORT_VERSION, /* it has reported its version; in a ballot, with a promise */
     REPORT_UNKNOWN  /* it cannot tell what it has (R2), or can promise no ballot */
 };
 
 /* How a replica has responded to a proposal. */
-enum replica_proposal { PROPOSAL_OPEN, PROPOSAL_ACKED, PROPOSAL_REFUSED };
+enum replica_proposal : uint8_t { PROPOSAL_OPEN, PROPOSAL_ACKED, PROPOSAL_REFUSED };
 
 /* The part of a key op that concerns one replica. */
 struct replica_op {
@@ -49,13 +49,13 @@ struct replica_op {
         uint32_t index; /* while it is in a frame */
         uint32_t load;  /* while it waits, or is a large write: its part of a load */
     };
-    uint8_t kind;          /* enum replica_op_kind */
-    uint8_t stage;         /* enum replica_op_stage */
-    bool attested;         /* the request needs a frame with KHO_FRAME_ATTESTED */
-    bool suspect;          /* the report is not a vote (R3) */
-    uint8_t report;        /* enum replica_report */
-    uint8_t state;         /* enum wire_state of `version` */
-    uint8_t proposal;      /* enum replica_proposal */
+    enum replica_op_kind kind;
+    enum replica_op_stage stage;
+    bool attested; /* the request needs a frame with KHO_FRAME_ATTESTED */
+    bool suspect;  /* the report is not a vote (R3) */
+    enum replica_report report;
+    enum wire_state state; /* the state of `version` */
+    enum replica_proposal proposal;
     bool was_deferred : 1; /* the shard has deferred this proposal before */
     bool maybe_stored : 1; /* a finished request may have stored the proposal (doubt.c) */
     bool unconfirmed : 1;  /* the report is from an unconfirmed shard (R16.8) */
@@ -65,7 +65,7 @@ struct replica_op {
 };
 
 /* The predicates below depend on the order of these states. */
-enum key_op_state {
+enum key_op_state : uint8_t {
     KEY_OP_UNRESOLVED, /* the collection has not been found in a map yet */
     KEY_OP_QUEUED,     /* it waits for its key, the rewrite budget or a window */
     /* The key op is running. */
@@ -85,7 +85,7 @@ enum key_op_state {
 };
 
 /* Why a replica may have stored an earlier proposal of a write (doubt.c). */
-enum write_doubt {
+enum write_doubt : uint8_t {
     DOUBT_NONE,
     DOUBT_SENT, /* this key op has sent the proposal */
     DOUBT_TOKEN /* an earlier call has sent it, and the caller presents that call's token */
@@ -113,9 +113,9 @@ struct key_op {
     uint32_t ballot_epoch;  /* write: the epoch of its proposal (R8), or 0 if it has made none */
     uint32_t ballot_scope;  /* write: identifies its proposal's cluster and collection */
     uint32_t window_period; /* when it entered the write window, or 0 if it is not in it */
-    uint8_t state;          /* enum key_op_state */
-    uint8_t doubt;          /* enum write_doubt */
-    uint8_t replica_count;  /* replicas of either placement; 0 while it has no replica ops */
+    enum key_op_state state;
+    enum write_doubt doubt;
+    uint8_t replica_count; /* replicas of either placement; 0 while it has no replica ops */
     struct placements placements;
     replica_mask_t acks;  /* the replicas that have the write */
     bool pooled_key : 1;  /* the key was generated before this call (append_keys.h) */
@@ -183,10 +183,10 @@ struct kv_call {
     uint32_t collection;
     struct key_scheme key_scheme;
     uint8_t replicas;
-    uint8_t write_class; /* enum write_class, once the call is resolved */
-    bool in_ledger;      /* the collection is a ledger, where a put may be applied twice */
-    bool in_objects;     /* it is a collection of objects */
-    uint64_t bytes;      /* total size of keys and values */
+    enum write_class write_class; /* once the call is resolved */
+    bool in_ledger;               /* the collection is a ledger, where a put may be applied twice */
+    bool in_objects;              /* it is a collection of objects */
+    uint64_t bytes;               /* total size of keys and values */
     char collection_name[KHO_NAME_MAX + 1];
     struct label label; /* an internal call has that of the call which it serves */
     struct key_op *key_ops;
@@ -216,7 +216,7 @@ struct version_response {
 struct record_response {
     int status; /* 0, or why the replica cannot supply the record */
     bool suspect;
-    uint8_t state; /* enum wire_state; `record` is zeroed if this is WIRE_ABSENT */
+    enum wire_state state; /* `record` is zeroed if this is WIRE_ABSENT */
     /* If the read needs the value, it is in the call's memory, and its hash has been checked. */
     struct record record;
     const uint8_t *raw;         /* as in struct key_op */
