@@ -6,6 +6,8 @@
  * Decoding fails if a part exceeds the frame, a text has no terminator, or bytes are left over. */
 #include "client/lib/host_relay/message.h"
 
+#include <stdckdint.h>
+
 #include "client/lib/base/request_shape.h"
 #include "client/lib/io/os.h"
 
@@ -28,7 +30,7 @@ static void *walk_array(struct walk *walk, void *member, uint64_t count, size_t 
 
     /* `len` and `at` are multiples of 8, so the padding fits if the elements do. */
     uint64_t size;
-    if (__builtin_mul_overflow(count, element_size, &size) ||
+    if (ckd_mul(&size, count, element_size) ||
         (walk->mode == DECODE && size > walk->len - walk->at)) {
         walk->failed = true;
         return NULL;

@@ -7,6 +7,7 @@
 #define KHO_INTERNAL_BASE_UNITS_H
 
 #include <stdbool.h>
+#include <stdckdint.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <string.h>
@@ -31,8 +32,7 @@ static inline bool units_read_digits(const char **at, uint64_t *ret_number)
     if (!units_is_digit(**at))
         return false;
     for (; units_is_digit(**at); ++*at)
-        if (__builtin_mul_overflow(number, 10, &number) ||
-            __builtin_add_overflow(number, **at - '0', &number))
+        if (ckd_mul(&number, number, 10) || ckd_add(&number, number, **at - '0'))
             return false;
     *ret_number = number;
     return true;
@@ -72,8 +72,8 @@ static inline bool units_read_term(const char **at, const struct unit *units,
     if (units->name == NULL || (space && len == 0) || (units->factor == 1 && weight < 1))
         return false;
 
-    if (__builtin_mul_overflow(whole, units->factor, &value) ||
-        __builtin_add_overflow(value, (uint64_t)(fraction * (double)units->factor + 0.5), &value))
+    if (ckd_mul(&value, whole, units->factor) ||
+        ckd_add(&value, value, (uint64_t)(fraction * (double)units->factor + 0.5)))
         return false;
     *at += len;
     *ret_value = value;
@@ -117,7 +117,7 @@ static inline bool units_parse_duration(const char *text, uint64_t *ret_ms)
                                         {"y", 31557600000}, {NULL, 0}};
     uint64_t ms = 0, term;
     for (;; text += *text == ' ') {
-        if (!units_read_term(&text, units, strncmp, &term) || __builtin_add_overflow(ms, term, &ms))
+        if (!units_read_term(&text, units, strncmp, &term) || ckd_add(&ms, ms, term))
             return false;
         if (*text == '\0')
             break;
