@@ -39,14 +39,6 @@ target_link_libraries(kho_ops PUBLIC PkgConfig::SQLITE PkgConfig::ZLIB PkgConfig
 target_link_libraries(kho_http PUBLIC PkgConfig::MICROHTTPD PkgConfig::GNUTLS)
 target_sources(kho_ops PRIVATE ${PROJECT_SOURCE_DIR}/include/internal/proto/map_changes.c)
 
-# The files of the monitor's status page are compiled into kho-agent.
-file(GLOB KHO_PAGE CONFIGURE_DEPENDS tools/agent/monitor/page/*.html tools/agent/monitor/page/*.css tools/agent/monitor/page/*.js)
-set(KHO_EMBED ${CMAKE_CURRENT_SOURCE_DIR}/tools/agent/monitor/embed.cmake)
-add_custom_command(OUTPUT page_files.c
-  COMMAND ${CMAKE_COMMAND} -DOUTPUT=page_files.c "-DFILES=${KHO_PAGE}" -P ${KHO_EMBED}
-  DEPENDS ${KHO_PAGE} ${KHO_EMBED} VERBATIM)
-target_sources(kho_agent PRIVATE ${CMAKE_CURRENT_BINARY_DIR}/page_files.c)
-
 # The command line links libkho statically, so that build/bin/kho runs from anywhere.
 kho_sources(KHO_CLI tools/cli)
 if(KHO_CLI)

@@ -1,4 +1,4 @@
-/* page_files.h: the files in page/, as strings. embed.cmake generates their definitions. */
+/* page_files.h: the files in page/, as strings. */
 #ifndef KHO_CLIENT_TOOLS_AGENT_MONITOR_PAGE_FILES_H
 #define KHO_CLIENT_TOOLS_AGENT_MONITOR_PAGE_FILES_H
 
