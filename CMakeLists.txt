@@ -20,7 +20,7 @@
 
 # The packages and bench/quickstart build with the tools of Debian 12, which sets this minimum.
 cmake_minimum_required(VERSION 3.25...4.4)
-project(kho VERSION 0.6.0 LANGUAGES C DESCRIPTION "Replicated record storage of a data centre")
+project(kho VERSION 0.7.0 LANGUAGES C DESCRIPTION "Replicated record storage of a data centre")
 
 option(KHO_NODE "Build kho-node and kho-bench" ${PROJECT_IS_TOP_LEVEL})
 option(KHO_TOOLS "Build kho, kho-agent, kho-s3 and kho-bench" ${PROJECT_IS_TOP_LEVEL})

@@ -6,7 +6,7 @@
 
   <groupId>kho</groupId>
   <artifactId>kho-ycsb</artifactId>
-  <version>0.6.0</version>
+  <version>0.7.0</version>
   <name>kho binding for YCSB</name>
 
   <properties>

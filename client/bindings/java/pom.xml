@@ -5,7 +5,7 @@
 
   <groupId>kho</groupId>
   <artifactId>kho-client</artifactId>
-  <version>0.6.0</version>
+  <version>0.7.0</version>
   <name>kho client</name>
   <description>The Java client of kho, a replicated key-value store.</description>
   <licenses>

@@ -37,7 +37,7 @@ static inline uint16_t release_series(uint32_t number)
 
 #define SERIES_OWN release_series(release_number(KHO_VERSION))
 enum {
-    SERIES_PREVIOUS = 0x0005,
+    SERIES_PREVIOUS = 0x0006,
     SERIES_LAST_UNSTATED = 0x0005 /* a node up to this series sends a lower number instead */
 };
 
