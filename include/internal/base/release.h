@@ -36,10 +36,7 @@ static inline uint16_t release_series(uint32_t number)
 }
 
 #define SERIES_OWN release_series(release_number(KHO_VERSION))
-enum {
-    SERIES_PREVIOUS = 0x0006,
-    SERIES_LAST_UNSTATED = 0x0005 /* a node up to this series sends a lower number instead */
-};
+enum { SERIES_PREVIOUS = 0x0006 };
 
 struct release_text {
     char text[12];
@@ -66,9 +63,8 @@ struct mismatch_text {
  * of peers. */
 static inline const char *release_mismatch(uint16_t series, struct mismatch_text *ret)
 {
-    const unsigned known = series > SERIES_LAST_UNSTATED ? series : SERIES_LAST_UNSTATED;
-    snprintf(ret->text, sizeof ret->text, "it runs kho %u.%u%s and this program runs %s, so %s",
-             known >> 8, known & 255, known == SERIES_LAST_UNSTATED ? " or older" : "", KHO_VERSION,
+    snprintf(ret->text, sizeof ret->text, "it runs kho %u.%u and this program runs %s, so %s",
+             series >> 8, series & 255, KHO_VERSION,
              series < SERIES_OWN ? "upgrade the nodes first, with the tools of their release"
                                  : "upgrade this program");
     return ret->text;

@@ -282,7 +282,7 @@ static void vote_check(struct workload *w, struct node *node, uint32_t shard, ui
     if (rc != 0 || hello->status != 0)
         sim_fail(w->sim, "%s.%u does not respond to HELLO: error %d, status %d", node->name, shard,
                  rc, hello->status);
-    else if (hello->flags != KHO_HELLO_START)
+    else if (hello->flags != 0)
         sim_fail(w->sim, "after repair, %s.%u sends HELLO with flags %u, so it does not vote",
                  node->name, shard, hello->flags);
     else if (hello->epoch != epoch)

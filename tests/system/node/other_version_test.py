@@ -87,7 +87,7 @@ def start_stand_in(series, status):
 
 
 @pytest.mark.parametrize("series, status, release, step", [
-    (2, 0, "0.5 or older", "upgrade the nodes first"),
+    (6, 0, "0.6", "upgrade the nodes first"),
     (0x0904, EVERSION, "9.4", "upgrade this program"),
     (0x0904, EFEATURE, "9.4", "upgrade this program")])
 def test_a_command_names_both_releases_and_the_next_step_without_waiting(series, status, release, step):

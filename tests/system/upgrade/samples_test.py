@@ -96,7 +96,6 @@ def test_data_directory_is_served_with_its_certificates_cursor_and_tokens(cluste
     run(KHO, "put", "people", "new", "value", *service)
 
     # The first sample's map has no feature, but needs no command to get them.
-    assert {one["state"] for one in run(KHO, "feature", "ls", "--json").json()["features"]} == {"on"}
     if node.security:
         run(KHO, "grant", "add", "registry", "people", "group", "--purpose", "test", "--until", "1y")
         assert keys(run(KHO, "ls", "people", "--group", "1", *service)) == [b"1/name", b"1/photo"]

@@ -171,8 +171,6 @@ class Tour:
             kho collection create events --retention 5y --audit off
             kho collection set events --compression zstd --keep-deletes 7d
             kho cluster sign
-            kho feature ls
-            kho feature enable unheard-of -> 2
             kho waiver add backup/events
             kho waiver rm backup/events""")
         stats = self.step("until kho status --deadline 10s")["nodes"][0]["stats"]

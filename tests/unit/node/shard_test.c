@@ -22,7 +22,7 @@ static void test_hello(void **state)
     assert_int_equal(hello.status, 0);
     assert_int_equal(hello.epoch, 4);
     assert_int_equal(hello.map_hash, s->map.hash);
-    assert_int_equal(hello.flags, KHO_HELLO_SUSPECT | KHO_HELLO_DAMAGED | KHO_HELLO_START);
+    assert_int_equal(hello.flags, KHO_HELLO_SUSPECT | KHO_HELLO_DAMAGED);
     struct kho_id other = {{9}};
     serving_hello(s, 2, &other, 0, &hello);
     assert_int_equal(hello.status, KHO_ECLUSTER);

@@ -52,8 +52,6 @@
     X(command_cluster_set_replicas, NULL)                                                          \
     X(command_cluster_set_authority, NULL)                                                         \
     X(command_cluster_accept_loss, NULL)                                                           \
-    X(command_feature_ls, NULL)                                                                    \
-    X(command_feature_enable, NULL)                                                                \
     X(command_node_add, "Nodes")                                                                   \
     X(command_node_ok_to_stop, NULL)                                                               \
     X(command_node_drain, NULL)                                                                    \
