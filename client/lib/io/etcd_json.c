@@ -10,6 +10,7 @@
 
 #include <errno.h>
 #include <jansson.h>
+#include <openssl/evp.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -28,64 +29,32 @@ enum {
 
 /* --- Base64 (RFC 4648, section 4) ------------------------------------------------------------- */
 
-static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-
-static char *base64_encode(const uint8_t *from, size_t len)
+static char *base64_encode(const uint8_t *bytes, size_t len)
 {
-    char *text = malloc((len + 2) / 3 * 4 + 1), *to = text;
-    if (text == NULL)
-        return NULL;
-    for (size_t i = 0; i < len; i += 3) {
-        uint32_t left = (uint32_t)kho_min(len - i, (size_t)3), bits = (uint32_t)from[i] << 16;
-        if (left > 1)
-            bits |= (uint32_t)from[i + 1] << 8;
-        if (left > 2)
-            bits |= from[i + 2];
-        *to++ = digits[bits >> 18];
-        *to++ = digits[bits >> 12 & 63];
-        *to++ = left > 1 ? digits[bits >> 6 & 63] : '=';
-        *to++ = left > 2 ? digits[bits & 63] : '=';
-    }
-    *to = '\0';
+    char *text = malloc((len + 2) / 3 * 4 + 1);
+    if (text != NULL)
+        EVP_EncodeBlock((uint8_t *)text, bytes, (int)len);
     return text;
 }
 
 /* Returns the decoded bytes, or NULL if the text is not base64 or memory is exhausted. */
 static uint8_t *base64_decode(const char *text, size_t *ret_len)
 {
-    size_t len = strlen(text), at = 0;
-    uint8_t *bytes = malloc(len / 4 * 3 + 1);
-    if (bytes == NULL || len % 4 != 0)
-        goto fail;
+    /* OpenSSL decodes '=' anywhere as zero bits, and counts the padding as bytes. */
+    size_t digits = strcspn(text, "="), padding = strspn(text + digits, "=");
+    if (padding > 2 || text[digits + padding] != '\0')
+        return NULL;
 
-    for (size_t i = 0; i < len; i += 4) {
-        uint32_t bits = 0, pad = 0;
-        for (size_t k = 0; k < 4; k++) {
-            char c = text[i + k];
-            const char *digit = strchr(digits, c);
-
-            /* Only the last two characters of the text may be padding, and no digit may follow
-             * it. */
-            bool padding = c == '=' && k >= 2 && i + 4 == len;
-            if (!padding && (digit == NULL || pad > 0))
-                goto fail;
-            pad += padding;
-            bits = bits << 6 | (padding ? 0 : (uint32_t)(digit - digits));
-        }
-
-        bytes[at++] = (uint8_t)(bits >> 16);
-        if (pad < 2)
-            bytes[at++] = (uint8_t)(bits >> 8);
-        if (pad < 1)
-            bytes[at++] = (uint8_t)bits;
+    uint8_t *bytes = malloc((digits + padding) / 4 * 3 + 1);
+    if (bytes == NULL)
+        return NULL;
+    int len = EVP_DecodeBlock(bytes, (const uint8_t *)text, (int)(digits + padding));
+    if (len < (int)padding) {
+        free(bytes);
+        return NULL;
     }
-
-    *ret_len = at;
+    *ret_len = (size_t)len - padding;
     return bytes;
-
-fail:
-    free(bytes);
-    return NULL;
 }
 
 /* --- Requests --------------------------------------------------------------------------------- */
