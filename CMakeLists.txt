@@ -91,6 +91,7 @@ if(KHO_TOOLS)
   pkg_check_modules(SQLITE REQUIRED IMPORTED_TARGET sqlite3>=3.34)
   pkg_check_modules(ISAL REQUIRED IMPORTED_TARGET libisal>=2.30)
   pkg_check_modules(ZLIB REQUIRED IMPORTED_TARGET zlib>=1.2.11)
+  pkg_check_modules(UTF8PROC REQUIRED IMPORTED_TARGET libutf8proc>=2.3) # its ABI's version, as of release 2.5
 endif()
 
 # libxxhash may include a dispatcher that uses the CPU's widest vectors (base/hash.h).

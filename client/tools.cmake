@@ -35,7 +35,7 @@ endforeach()
 target_sources(kho_object PRIVATE "$<FILTER:$<TARGET_OBJECTS:kho_streams>,EXCLUDE,/handle[.]c>")
 add_dependencies(kho_object kho_streams)
 target_link_libraries(kho_agent PUBLIC kho_backup_core)
-target_link_libraries(kho_ops PUBLIC PkgConfig::SQLITE PkgConfig::ZLIB PkgConfig::ZSTD)
+target_link_libraries(kho_ops PUBLIC PkgConfig::SQLITE PkgConfig::UTF8PROC PkgConfig::ZLIB PkgConfig::ZSTD)
 target_link_libraries(kho_http PUBLIC PkgConfig::MICROHTTPD PkgConfig::GNUTLS)
 target_sources(kho_ops PRIVATE ${PROJECT_SOURCE_DIR}/include/internal/proto/map_changes.c)
 

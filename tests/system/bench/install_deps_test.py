@@ -10,7 +10,7 @@ import pytest
 pytestmark = [pytest.mark.quick, pytest.mark.unsanitized]
 
 SCRIPT = pathlib.Path(__file__).resolve().parents[2] / "lib" / "install-deps"
-TOOLS_ONLY = "zlib libmicrohttpd gnutls expat sqlite3 libisal"
+TOOLS_ONLY = "zlib libmicrohttpd gnutls expat sqlite3 libisal libutf8proc"
 LIBRARIES = "libuv liblz4 libxxhash jansson inih libcurl libssl liburing libzstd " + TOOLS_ONLY
 
 
