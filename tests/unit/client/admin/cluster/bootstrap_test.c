@@ -8,6 +8,7 @@
 
 #include <cmocka.h>
 
+#include "client/admin/calls.h"
 #include "client/admin/cluster/bootstrap_spec.h"
 #include "client/lib/client.h"
 
