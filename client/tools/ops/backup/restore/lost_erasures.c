@@ -49,6 +49,7 @@ static int find_entries(struct lost_erasures *lost, const struct inventory *inve
     } while (rc == 0 && ledger_view_has_failed(&known));
 
     lost->entries.is_known = NULL;
+    lost->entries.known_arg = NULL;
     ledger_view_fini(&known);
     return rc;
 }
