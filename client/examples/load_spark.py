@@ -26,7 +26,7 @@ def store(collection, columns, lines):
     """
     key = SEPARATOR.join("{%s}" % name for name in columns)
     command = ["kho", "import", collection, "-", "--format", "jsonl", "--key", key,
-               "--if-absent", "--accept-erasures", "--max-rate", "unlimited"]
+               "--if-absent", "--skip-erased", "--max-rate", "unlimited"]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL) as process:
         process.stdin.writelines(line.encode() + b"\n" for line in lines)
     if process.returncode != 0:

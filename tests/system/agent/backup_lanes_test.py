@@ -117,7 +117,7 @@ def test_the_other_jobs_in_lanes(clusters):
 def test_lanes_find_each_suppressed_record_once(clusters):
     """The lanes compare a ledger with a collection, with its trash, with a backup and with a mirror's first copy."""
     def at_stake(site):
-        return site.kho(*restore, "--accept-erasures", "--plan", "--json").json()["collections"][0]["records_at_stake"]
+        return site.kho(*restore, "--erase-again", "--plan", "--json").json()["collections"][0]["records_at_stake"]
 
     main, spare = clusters.local(service=False), clusters.local(None, "spare", service=False)
     run(KHO, "key", "add", "keys")
@@ -135,7 +135,7 @@ def test_lanes_find_each_suppressed_record_once(clusters):
     assert at_stake(main) == len(forged)
     assert "keeps %d records" % len(forged) in main.kho(
         "mirror", "sync", "records", "--to", spare.seeds(), "--to-certs", spare.admin, *lanes, within=PATIENCE, expect=8).text
-    main.kho(*restore, "--accept-erasures", "--yes", within=PATIENCE)
+    main.kho(*restore, "--erase-again", "--yes", within=PATIENCE)
     assert set(records(main, "records")) == set(records(spare, "records")) == kept
     assert at_stake(main) == 0, "the trash has lost them too"
     main.kho("collection", "drop", "records", "--yes")

@@ -96,7 +96,7 @@ def test_the_name_of_a_copy_without_an_original_goes_only_to_a_relative(main, ne
     for plan in (), ("--plan",):
         assert KEPT in import_people(other, "people", *plan, expect=6)
     create(other, "empty")
-    assert KEPT in rename(other, "empty", "people", "--accept-erasures", expect=2)
+    assert KEPT in rename(other, "empty", "people", "--erase-again", expect=2)
 
     say("the remedy keeps the erasure, and later ones reach the family")
     follow(other, create(other, "people", expect=6))
@@ -227,9 +227,9 @@ def test_a_replacement_by_two_renames_brings_back_no_erased_record(main, fate):
         main.kho("collection", "drop", "old", "--yes", *fate)
 
     assert "would bring back 1 record" in rename(main, "new", "cases", expect=2)
-    message = rename(main, "new", "cases", "--accept-erasures")
+    message = rename(main, "new", "cases", "--erase-again")
     assert values(main, "cases") == ONLY_SECOND
-    assert "already renamed" in rename(main, "new", "cases", "--accept-erasures")
+    assert "already renamed" in rename(main, "new", "cases", "--erase-again")
 
     say("erasures begin at the original for as long as that is in use")
     assert ("'cases' is a copy of 'old', so erase there" in message) == (fate is None)
@@ -257,7 +257,7 @@ def test_no_file_brings_back_an_erased_record_under_a_former_name(main):
     assert values(main, "cases") == ["", ""]
 
     say("the admin says that the people have registered again")
-    import_people(main, "cases", "--accept-erased")
+    import_people(main, "cases", "--reinstate")
     assert values(main, "cases") == ["p1,An", "p2,Lan"]
 
 
@@ -357,7 +357,7 @@ def test_a_restore_replaces_the_collection_that_a_policy_has_created(main, new, 
     elif used:
         say("the replaced collection did not know the erasure, and an undrop would bring it back")
         assert "erased key, stored again: p1" in refusal(other, name, "--take-over")
-    other.restore(name, "--take-over", *["--accept-erasures"] * (name == "cases"))
+    other.restore(name, "--take-over", *["--erase-again"] * (name == "cases"))
     trash = [values(other, row["entry"]) for row in other.kho("trash", "ls", "--json").json()["trash"]]
     assert trash == ([["", "early"]] if name == "cases" else [] if used else [["", ""]])
     assert (KEPT in create(other, "cases", expect=6)) == (name == "files")
@@ -378,14 +378,14 @@ def test_a_restore_stops_for_a_namesake_that_has_points_of_its_own(main, new):
     back_up(other, "--accept-new")
 
     assert "erased key, stored again: p1" in refusal(other, "cases", "--point", "1", "--take-over")
-    other.restore("cases", "--point", "1", "--take-over", "--accept-erasures")
+    other.restore("cases", "--point", "1", "--take-over", "--erase-again")
     trash = [values(other, row["entry"]) for row in other.kho("trash", "ls", "--json").json()["trash"]]
     assert (values(other, "cases"), trash) == (ONLY_SECOND, [["", "early"]])
 
 
 @pytest.mark.parametrize("words, flags, newer", [
-    (("--as", "look"), ("--accept-erasures",), ""), (("--as", "look"), ("--accept-erasures", "--accept-erased"), "again"),
-    (("p3",), ("--accept-erasures",), ""), (("p3",), ("--accept-erased",), "again")])
+    (("--as", "look"), ("--erase-again",), ""), (("--as", "look"), ("--erase-again", "--reinstate"), "again"),
+    (("p3",), ("--erase-again",), ""), (("p3",), ("--reinstate",), "again")])
 def test_a_restore_gives_the_whole_family_the_erasures_that_the_cluster_has_missed(main, new, words, flags, newer):
     keys = "p1", "p2", "p3"
     fill(main, "cases", "real", ["p3"])
@@ -402,10 +402,10 @@ def test_a_restore_gives_the_whole_family_the_erasures_that_the_cluster_has_miss
     fill(spare, "cases", "again", ["p2"])
     message = refusal(spare, "cases", *words)
     assert "erased key: p1" in message and "erased key, stored again: p2" in message and "add both" in message
-    assert "--accept-erasures" in refusal(spare, "cases", *words, "--accept-erased")
+    assert "--erase-again" in refusal(spare, "cases", *words, "--reinstate")
     assert (values(spare, "cases"), ledgers(spare)) == (["real", "again"], [])
 
-    if "--accept-erasures" not in flags:
+    if "--erase-again" not in flags:
         spare.kho("del", "cases", "p1")
         spare.kho("del", "trial", "p1", "p2")
         spare.kho("trash", "empty", "--yes")
@@ -443,7 +443,7 @@ def test_an_erasure_after_the_import_reaches_a_replacement(main, switch):
 
     words = "cases-new", "cases", "--take-over"
     main.kho("put", "cases-new", "p2", "real")
-    assert "erased key: p2" in rename(main, *words, "--accept-erasures", expect=2)
+    assert "erased key: p2" in rename(main, *words, "--erase-again", expect=2)
     main.kho("put", "cases-new", "p2", "again")
     rename(main, *words)
     assert values(main, "cases") == ["", "again"]
@@ -520,7 +520,7 @@ def test_no_rename_gives_a_mirrors_copy_the_erasures_of_another_collection(main,
     mirror(main, spare)
     fill(spare, "cars", "car")
     erase(spare, "cars")
-    words = "cases", "cars", "--take-over", "--accept-erasures"
+    words = "cases", "cars", "--take-over", "--erase-again"
     assert "'cases' is unrelated to 'cars'" in rename(spare, *words, expect=2)
     spare.kho("collection", "drop", "cars", "--yes")
     assert KEPT in rename(spare, *words, expect=2)
@@ -733,7 +733,7 @@ def test_no_collection_gets_the_name_of_an_unrelated_one(main, holder):
 
     before = collections(main)
     for name in "cars", "cars-may":
-        message = rename(main, name, "cases", "--take-over", "--accept-erasures", expect=2)
+        message = rename(main, name, "cases", "--take-over", "--erase-again", expect=2)
         assert (KEPT if holder == "dropped" else f"'{name}' is unrelated to 'cases'") in message
     assert collections(main) == before
 
@@ -743,7 +743,7 @@ def test_no_collection_gets_the_name_of_an_unrelated_one(main, holder):
 
     say("the remedy for records of the same people")
     main.kho(*re.search(r"'kho (.*?)'", message)[1].replace("NEW", "new").split())
-    import_people(main, "new", "--accept-erasures")
+    import_people(main, "new", "--skip-erased")
     rename(main, "new", "cases", "--take-over")
     assert values(main, "cases") == ["", "p2,Lan"]
 

@@ -156,15 +156,15 @@ def test_a_collection_that_a_failover_has_lost_gets_no_erasures_of_a_namesake_by
     fill(target, "cases", "new", keys)
     back_up(target, "--accept-new")
     assert "erased key, stored again: p1" in refusal(target, "cases", "--point", "1", "--take-over")
-    target.kho("restore", DIR, "cases", "--point", "1", "--take-over", "--plan", "--accept-erased", *KEY)
+    target.kho("restore", DIR, "cases", "--point", "1", "--take-over", "--plan", "--reinstate", *KEY)
     target.kho("erase", "cases", "p2", "--receipt", "receipts-2")
 
     for options in ("--as", "lost"), ("--take-over",):
         text = refusal(target, "cases", "--point", "1", *options)
-        assert "--accept-erasures" in text and "add --accept-erased, and restore this point under a new name" in text
+        assert "--erase-again" in text and "add --reinstate, and restore this point under a new name" in text
 
     say("the admin says that the two have the same people")
-    target.restore("cases", "--point", "1", "--as", "same", "--accept-erasures")
+    target.restore("cases", "--point", "1", "--as", "same", "--erase-again")
     assert values(target, "same", keys) == ["", "", "lost"]
 
     say("a restore of the cluster asks too, once it would bring back both")
@@ -173,12 +173,12 @@ def test_a_collection_that_a_failover_has_lost_gets_no_erasures_of_a_namesake_by
     assert "lost with its cluster" in refusal(new())
 
     say("the admin says that they are unrelated, and the backups then keep them apart")
-    assert "choose another name with --as" in refusal(target, "cases", "--point", "1", "--accept-erased")
-    target.restore("cases", "--point", "1", "--as", "lost", "--accept-erased")
+    assert "choose another name with --as" in refusal(target, "cases", "--point", "1", "--reinstate")
+    target.restore("cases", "--point", "1", "--as", "lost", "--reinstate")
     target.kho("erase", "claims", "p3", "--receipt", "receipts-2")
     back_up(target)
     rebuilt = new()
-    rebuilt.restore("--accept-erased")
+    rebuilt.restore("--reinstate")
     for cluster in target, rebuilt:
         cluster.restore("lost", "--as", "look")
         assert values(cluster, "claims", keys) == ["new", "", ""]
@@ -218,7 +218,7 @@ def test_a_take_over_replaces_only_a_fenced_collection_or_an_empty_namesake(new)
     fill(rebuilt, "cases", "other")
     check_refused(rebuilt, spare)
     spare.kho("cluster", "fence", "cases", "--yes")
-    mirror(rebuilt, spare, "--take-over", "--accept-erased")
+    mirror(rebuilt, spare, "--take-over", "--reinstate")
     assert values(spare, "cases") == ["other", "other"]
 
 

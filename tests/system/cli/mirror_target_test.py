@@ -61,7 +61,7 @@ def test_the_mirror_refuses_a_copy_that_would_lack_what_only_the_target_has_eras
     say("the other was not")
     fill(main, "cases", "real", ["p2"])
     assert "this key of cases: p2" in refused_mirror(main, spare), "a nightly load may have stored it"
-    mirror(main, spare, "--accept-erased")
+    mirror(main, spare, "--reinstate")
     assert values(spare, "cases", KEYS) == ["", "real", "real"]
 
 
@@ -99,7 +99,7 @@ def test_a_restore_in_the_source_does_not_let_the_erasure_of_the_target_return(n
     back_up(main)
     erase_only_in_the_target(main, spare, "p1")
     fill(main, "cases", "real", ["p1"])
-    mirror(main, spare, "--accept-erased")
+    mirror(main, spare, "--reinstate")
 
     say("the source has learnt the erasure, so its restore leaves the old version out")
     main.restore("cases", "--point", "1", "--take-over")
@@ -163,7 +163,7 @@ def test_an_object_that_the_target_has_erased_is_mirrored_once_it_is_written_aga
     assert "would lack or revive 1 object " in refused_mirror(main, spare)
 
     main.kho("put", "cases", "p1", "@scan")
-    mirror(main, spare, "--accept-erased")
+    mirror(main, spare, "--reinstate")
     assert spare.kho("get", "cases", "p1").out == bytes(range(256)) * 12000
 
 
@@ -229,7 +229,7 @@ def test_a_failback_brings_back_no_released_hold(new, way, erases):
 
     if way == "release":
         spare.kho("hold", "release", "closed", "--yes")
-    mirror(spare, main, *["--accept-erased"] * (way == "accept"))
+    mirror(spare, main, *["--reinstate"] * (way == "accept"))
     assert sorted(holds()) == ["closed"] * (way == "accept") + ["open"]
 
 

@@ -44,8 +44,8 @@ def test_a_write_after_a_lost_erasure_returns_only_with_consent(new):
     back_up(spare)
     rebuilt = new()
     assert "erased key: p1" in refusal(rebuilt, "cases")
-    rebuilt.restore("cases", "--accept-erased")
-    mirror(spare, main, "--take-over", "--accept-erased")
+    rebuilt.restore("cases", "--reinstate")
+    mirror(spare, main, "--take-over", "--reinstate")
     assert values(rebuilt, "cases") == values(main, "cases") == ["loaded", "loaded"]
 
 
@@ -70,5 +70,5 @@ def test_only_an_export_that_knew_the_erasure_proves_a_new_registration(new):
     erase(main)
     assert "p1 is left out" in imported("new.kho", expect=8)
     assert values(main, "cases") == ["", "real"]
-    assert "p1 was erased, and counts as a new registration" in imported("new.kho", "--accept-erased")
+    assert "p1 was erased, and counts as a new registration" in imported("new.kho", "--reinstate")
     assert values(main, "cases") == ["again", "real"]

@@ -624,7 +624,7 @@ def test_planted_erasures_need_confirmation(old, new):
     def check_refused(*words):
         before = old.kho("cluster", "map", "--json").json()["epoch"]
         text = old.kho("restore", DIR, *KEY, *words, "--yes", expect=2).text
-        for part in "2 records in people", "another cluster", "tampered", "k/2", "k/3", "--accept-erasures":
+        for part in "2 records in people", "another cluster", "tampered", "k/2", "k/3", "--erase-again":
             assert part in text
         assert old.kho("cluster", "map", "--json").json()["epoch"] == before
         assert at_stake(old, *words) == [2], "the entries were not stored"
@@ -657,7 +657,7 @@ def test_planted_erasures_need_confirmation(old, new):
 
     say("once confirmed, the erasures reach the trash, and the repair daemon is told of the recompaction")
     old.kho("stat", "kho.health", "recompaction", expect=1)
-    result, = old.kho("restore", DIR, "people", "--point", "1", "--take-over", *KEY, "--yes", "--accept-erasures",
+    result, = old.kho("restore", DIR, "people", "--point", "1", "--take-over", *KEY, "--yes", "--erase-again",
                       "--json").json()["collections"]
     assert records(old, result["replaced"]).keys() == expected.keys() - {"k/2", "k/3"}
     old.kho("stat", "kho.health", "recompaction")
@@ -804,7 +804,7 @@ def test_a_restore_is_refused_if_the_files_of_a_ledger_are_missing(old, new):
         os.remove(file)
     assert "a ledger is incomplete" in run(KHO, *plan, expect=2).text
     assert "a ledger is incomplete" in run(KHO, *("--yes" if word == "--plan" else word for word in plan), expect=2).text
-    assert "erased records may return" in run(KHO, *plan, "--accept-erased").text
+    assert "erased records may return" in run(KHO, *plan, "--accept-lost-files").text
     os.remove(path(DIR, "kho.policy.000001.full"))
     refused(run(KHO, "backup", "verify", DIR, *KEY, "--json", expect=5), "EDAMAGED", "kho.erased.", "kho.policy.")
     old.back_up()
@@ -1153,7 +1153,7 @@ def test_pruning_keeps_what_exists_nowhere_else(old, new):
     other.create("people")
     other.back_up("--accept-new")
     assert prune(**later) == set()
-    other.restore("people", "--point", "3", "--take-over", "--accept-erased")
+    other.restore("people", "--point", "3", "--take-over", "--reinstate")
     other.back_up()
     assert "people.000004.full" not in (removed := prune(expect=8, **later)), "it has the last copy of k/1"
     run(KHO, "backup", "release", DIR, "people", "--yes")

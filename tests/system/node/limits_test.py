@@ -34,7 +34,7 @@ def add_keys(cluster, name, count, **options):
     """Imports `count` new keys as the service. They start with `name`."""
     pathlib.Path(path(name)).write_bytes(b"x\n" * count)
     return cluster.kho("import", "records", name, "--format", "lines", "--no-compare", "--json", "--certs",
-                       cluster.service, "--accept-erased", within=300, **options).json()
+                       cluster.service, "--reinstate", within=300, **options).json()
 
 
 def succeeds(cluster, *args):

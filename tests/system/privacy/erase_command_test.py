@@ -111,7 +111,7 @@ def copy_with_erasures(main):
     main.kho("collection", "create", "next", "--copy-of", "citizens")
     main.kho("erase", "citizens", "001099012345", "--group", "--receipt", "receipts", *OFFICER)
     main.kho("erase", "citizens", "2/name", "--receipt", "receipts", *OFFICER)
-    main.kho("import", "next", "citizens.kho", "--accept-erased")
+    main.kho("import", "next", "citizens.kho", "--reinstate")
 
 
 @pytest.mark.parametrize("drops", [0, 1, 2], ids=["in use", "in the trash", "deleted"])
@@ -125,7 +125,7 @@ def test_a_copy_brings_back_nobody_who_was_erased_after_its_export(main, drops):
     assert "would bring back 3 records" in text and "erased key: 2/name" in text, text
     assert len(records(main, "next")) == 4, "the refusal has changed nothing"
 
-    assert "removed 3 records" in main.kho(*rename, "--accept-erasures").text
+    assert "removed 3 records" in main.kho(*rename, "--erase-again").text
     assert set(records(main, "citizens")) == {"3/name"}
     complete(main, "receipts")
     wait_for("the recompaction", lambda: on_disk(main) == {b"marker-d"})
@@ -134,7 +134,7 @@ def test_a_copy_brings_back_nobody_who_was_erased_after_its_export(main, drops):
 def test_a_copy_does_not_replace_a_new_registration_with_the_erased_value(main):
     copy_with_erasures(main)
     main.kho("put", "citizens", "2/name", "marker-new")
-    take_over = "collection", "rename", "next", "citizens", "--take-over", "--accept-erasures"
+    take_over = "collection", "rename", "next", "citizens", "--take-over", "--erase-again"
     for consent in (), ("--yes",):
         assert "other values for 1 key" in main.kho(*take_over, *consent, expect=2).text
 
@@ -146,7 +146,7 @@ def test_a_copy_does_not_replace_a_new_registration_with_the_erased_value(main):
 
 def test_the_guide_finds_the_records_that_a_copy_has_brought_back(main):
     copy_with_erasures(main)
-    main.kho("import", "citizens", "citizens.kho", "--accept-erased")
+    main.kho("import", "citizens", "citizens.kho", "--reinstate")
     commands = blocks("erasure.md", "Check past erasures")[1]
     text = "".join(main.kho(*line.replace("people", "citizens").split()[1:]).text for line in commands.splitlines())
     assert sorted(re.findall(r"(\S+) was erased", text)) == ["001099012345/name", "001099012345/tax", "2/name"]
@@ -205,9 +205,9 @@ def test_import_leaves_out_erased_keys_unless_it_is_told_otherwise(main):
     assert "the right 'list'" in imported(*blind, expect=10), "an importer without `list` is refused"
     for flags in ("--plan",), ():
         assert re.findall(r"(\S+) is left out", imported(*loader, *flags, expect=8)) == ["001099012345/new", "2/name"]
-    assert "left out 2 erased records" in imported(*loader, "--accept-erasures"), "the importer is told"
+    assert "left out 2 erased records" in imported(*loader, "--skip-erased"), "the importer is told"
     assert set(records(main, "citizens")) == {"3/name", "4/name"}, "no erased key is back"
-    assert "warning" not in imported("--accept-erased", *loader), "the option is a decision"
+    assert "warning" not in imported("--reinstate", *loader), "the option is a decision"
     assert len(records(main, "citizens")) == 4, "new records can be imported"
 
 

@@ -27,7 +27,7 @@ ERASED = 1000  # records; twice as many remain
 
 def load(cluster, keys, *options):
     lines = "".join('{"id": "%s"}\n' % key for key in keys).encode()
-    return cluster.kho("import", "people", "-", "--format", "jsonl", "--json", "--accept-erasures", *options, stdin=lines).json()
+    return cluster.kho("import", "people", "-", "--format", "jsonl", "--json", "--skip-erased", *options, stdin=lines).json()
 
 
 def erase(cluster, *groups):
@@ -79,7 +79,7 @@ def forge(cluster, key, group=False, decoy=None):
 
 def test_commands_examine_only_new_erasures_and_find_the_forged_ones(cluster):
     def findings(code):
-        plan = cluster.kho("restore", "early", "people", "--take-over", "--accept-erasures", "--plan", "--json", *KEY).json()
+        plan = cluster.kho("restore", "early", "people", "--take-over", "--erase-again", "--plan", "--json", *KEY).json()
         result = cluster.kho("verify", "--json", expect=code).json()
         return plan["collections"][0]["records_at_stake"], result["suppressed"].get("people", 0)
 
@@ -119,9 +119,9 @@ def test_saved_entries_apply_after_an_admin_has_removed_them(clusters):
     assert records(cluster, ledger["name"]) == {}
     shutil.rmtree(os.environ["CACHE_DIRECTORY"], ignore_errors=True)
 
-    plan = cluster.kho("restore", "backup", "people", "--take-over", "--accept-erasures", "--plan", "--json", *KEY).json()
+    plan = cluster.kho("restore", "backup", "people", "--take-over", "--erase-again", "--plan", "--json", *KEY).json()
     undo = cluster.kho("undo", "backup", "people", "--since", since, "--until", until, "--yes", *KEY, expect=None)
-    restore = cluster.kho("restore", "backup", "people", "erased", "--point", "1", "--yes", "--accept-erasures", *KEY,
+    restore = cluster.kho("restore", "backup", "people", "erased", "--point", "1", "--yes", "--erase-again", *KEY,
                           expect=None)
     assert "erased" not in records(cluster, "people")
     assert undo.code == 0 and "was erased" in restore.text
@@ -188,7 +188,7 @@ def test_the_rotation_and_a_deep_verification_find_what_a_forged_mark_hides(clus
     own.write_bytes(own.read_bytes()[:-1] + b"\1")
     cluster.kho("verify", expect=5)  # A damaged mark of its own proves nothing.
     hide()
-    assert "--accept-erasures" in cluster.kho("restore", "early", "people", "--take-over", "--plan", *KEY, expect=2).text
+    assert "--erase-again" in cluster.kho("restore", "early", "people", "--take-over", "--plan", *KEY, expect=2).text
     assert "not checked" not in cluster.kho("verify", "--deep", expect=5).text
     cluster.kho("verify", expect=5)
     hide()

@@ -36,7 +36,7 @@ def rows(keys):
 
 
 def import_both(cluster):
-    cluster.kho("import", "people", "-", "--format", "jsonl", "--accept-erasures", stdin=rows(("1/name", "2/name")))
+    cluster.kho("import", "people", "-", "--format", "jsonl", "--skip-erased", stdin=rows(("1/name", "2/name")))
     return set(records(cluster, "people"))
 
 
@@ -94,7 +94,7 @@ def test_a_name_finds_its_ledger_after_the_trash_was_emptied(cluster):
     for key in "2/name", "3/name":
         cluster.kho("put", "older", key, "old")
     drop(cluster, "--permanent")
-    cluster.kho("collection", "rename", "older", "people", "--accept-erasures")
+    cluster.kho("collection", "rename", "older", "people", "--erase-again")
     assert import_both(cluster) == {"3/name"}
 
     say("it follows its collection through a rename, and still checks an admin's import under the name")
@@ -128,7 +128,7 @@ def test_a_node_that_misses_a_take_over_erases_its_values_later(clusters):
         cluster.kho("put", "filler", key, "-", stdin=os.urandom(8 << 20))
     wait_for("a sealed segment", lambda: cluster.status()["c"]["stats"]["sealed_bytes"])
     nodes[2].kill()
-    text = cluster.kho("collection", "rename", "older", "people", "--take-over", "--accept-erasures", expect=8).text
+    text = cluster.kho("collection", "rename", "older", "people", "--take-over", "--erase-again", expect=8).text
     assert "until the repair daemon has reached it" in text
     nodes[2].start()
     assert on_disk() == {b"marker-1", b"marker-2"}

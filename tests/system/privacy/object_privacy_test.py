@@ -249,7 +249,7 @@ def test_a_copy_of_objects_brings_back_none_that_was_erased_meanwhile(main):
 
     take_over = "collection", "rename", "next", "scans", "--take-over"
     assert "would bring back 1 object" in main.kho(*take_over, expect=2).text
-    main.kho(*take_over, "--accept-erasures")
+    main.kho(*take_over, "--erase-again")
     assert found(main) == ({"2/scan": "again"}, set())
 
 

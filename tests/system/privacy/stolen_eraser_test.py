@@ -80,7 +80,7 @@ def test_no_command_drops_the_records_under_a_forged_entry_silently(kho, cluster
     cluster.kho("collection", "rename", "copy", "people", "--take-over", "--yes", expect=2)
     assert "1/name" in records(cluster, "people")
     cluster.kho("collection", "drop", "people", "--yes")
-    assert "--accept-erasures" in cluster.kho("collection", "undrop", "people", expect=2).text
+    assert "--erase-again" in cluster.kho("collection", "undrop", "people", expect=2).text
     cluster.kho("trash", "empty", "people", "--yes")
     assert "1 record in people" in cluster.kho(*RESTORE, "--yes", expect=2).text, "the backup alone shows it"
 

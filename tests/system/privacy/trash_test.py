@@ -99,7 +99,7 @@ def test_an_erased_record_does_not_return(cluster):
     for key in "lan", "minh":
         cluster.kho("put", "copy", key, "copied")
     cluster.kho("collection", "rename", "copy", "records", "--take-over", expect=USAGE)
-    cluster.kho("collection", "rename", "copy", "records", "--take-over", "--accept-erasures")
+    cluster.kho("collection", "rename", "copy", "records", "--take-over", "--erase-again")
     assert [cluster.kho("get", "records", key, expect=None).out for key in ("lan", "minh")] == [b"", b"copied"]
     cluster.kho("erase", "records", "minh", "--receipt", "receipts", "--certs", cluster.service)
     cluster.kho("collection", "undrop", "records", "--as", "beside")

@@ -417,7 +417,7 @@ SLIPS = {
         LOST + "hold people 1/a; back_up; failover partly; create people; back_up; disaster backups partly; erase people 1/a;"
         "restore backups old 1 new; erase people 2",
     "consent to erased records strands no copy":
-        LOST + "back_up; failover partly; create people; back_up; start_anew; restore_all backups --accept-erased partly; erase people 2",
+        LOST + "back_up; failover partly; create people; back_up; start_anew; restore_all backups --reinstate partly; erase people 2",
     "a hold follows its records into a namesake that has been backed up":
         "create people; hold people 1/a; back_up; start_anew; create people; back_up; restore_all backups partly;"
         "restore backups people 1 people; erase people 1/a refused; back_up; disaster backups; erase people 1/a refused",

@@ -131,7 +131,7 @@ class Slips:
     def advised(self, *words, cluster=None):
         """Runs a command until it is no longer refused, or gives no further advice."""
         code = self.run(*words, cluster=cluster)
-        options = [option for option in ("--accept-new", "--accept-lost-source", "--accept-erasures", "--accept-erased")
+        options = [option for option in ("--accept-new", "--accept-lost-source", "--erase-again", "--reinstate")
                    if code in REFUSALS and option in self.advice and option not in words]
 
         # The admin does not consent to a point with erased records, nor to the erasures of other people.
@@ -140,9 +140,9 @@ class Slips:
             return code
         if "to keep a new registration" in self.advice:  # Only a write can have given the copy that record.
             return code
-        if options[0] == "--accept-erasures" and not is_doubtful and not all(is_erased for _, _, is_erased in self.missed()):
+        if options[0] == "--erase-again" and not is_doubtful and not all(is_erased for _, _, is_erased in self.missed()):
             options = options[1:] or options
-        if options[0] == "--accept-erased" and not self.repeat_erasures():
+        if options[0] == "--reinstate" and not self.repeat_erasures():
             return code
         return self.advised(*words, options[0], cluster=cluster)
 

@@ -211,12 +211,12 @@ class World:
 
         # The model keeps what a site has written since an erasure that it has missed.
         if command.verb == "restore" and self.has_missed_erasures():
-            command = command.plus("--accept-erased")
+            command = command.plus("--reinstate")
         result = self.run(command)
 
         # The admin consents, and the oracle then checks that no erased record has returned.
-        if result.code == USAGE and command.verb == "restore" and b"--accept-erased" in result.out + result.err:
-            result = self.run(command.plus("--accept-erased"))
+        if result.code == USAGE and command.verb == "restore" and b"--reinstate" in result.out + result.err:
+            result = self.run(command.plus("--reinstate"))
         if self.may_refuse and result.code in (USAGE, NO_COLLECTION):
             raise Refusal
 
@@ -375,7 +375,7 @@ class World:
 
         # The model does not know the unused chunks that an entry may suppress.
         accepts = self.refuses_to_erase(dataset, command) or has_objects(dataset)
-        return self.run(command.plus(*["--accept-erasures"] * accepts)).code
+        return self.run(command.plus(*["--erase-again"] * accepts)).code
 
     def refuses_to_erase(self, dataset, command):
         """Checks that the command is refused if records are at stake, and tells whether they are."""
@@ -454,7 +454,7 @@ class World:
         if is_time(point) and self.admin.does("redundancy"):
             named = present
 
-        command = Command("restore", ["backups", named], [self.key, "--yes", "--accept-erasures", "--json"])
+        command = Command("restore", ["backups", named], [self.key, "--yes", "--erase-again", "--json"])
         if point != "latest":
             command = command.plus(("--at", self.time(point)) if is_time(point) else
                                    ("--point", str(self.model.point_of(dataset, point).number)))
@@ -475,7 +475,7 @@ class World:
 
     def take_over(self, dataset, point):
         last = self.restoring(dataset, str(len(self.model.backups.points[dataset])))
-        self.refuses_to_erase(dataset, last.minus("--accept-erasures").plus("--take-over"))
+        self.refuses_to_erase(dataset, last.minus("--erase-again").plus("--take-over"))
         return self.restore_into(self.restoring(dataset, point).plus("--take-over"), dataset, point)
 
     def distrust(self, dataset, point):
@@ -493,7 +493,7 @@ class World:
         return code
 
     def restore_cluster(self, point=None):
-        command = Command("restore", ["backups"], [self.key, "--yes", "--accept-erasures", "--json"])
+        command = Command("restore", ["backups"], [self.key, "--yes", "--erase-again", "--json"])
         return self.request(command.plus(("--at", self.time(point))) if point else command).code
 
     def undo(self, dataset, since, until, writer):
@@ -545,11 +545,11 @@ class World:
 
         # The main site's later writes to those keys are new registrations, which only an admin can know.
         if self.model.spare.ledger - self.model.main.ledger:
-            command, party = command.plus("--accept-erased"), ADMIN
+            command, party = command.plus("--reinstate"), ADMIN
         elif self.model.lost_releases():  # The admin brings such a hold back, which needs the same consent.
             result = self.execute(command, party)
             check(result.code == PARTIAL and b"has released the hold" in result.err, "the release stands: %s" % result)
-            command, party = replace(command, slips=[]).plus("--accept-erased"), ADMIN
+            command, party = replace(command, slips=[]).plus("--reinstate"), ADMIN
         code = self.run(command, party=party).code
         if code not in (0, PARTIAL) or not fenced:
             return code

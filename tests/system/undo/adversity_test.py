@@ -283,7 +283,7 @@ def test_an_erasure_prevails_at_any_moment_of_a_writer(office, command):
 def test_an_import_reports_what_an_earlier_one_has_stored_after_an_erasure(office):
     words = "import", "people", "-", "--format", "jsonl"
     office.civil.erase_groups("people", ["1", "2", "3"], accept_absent=True)
-    office.kho(*words, "--accept-erased", stdin=b'{"id": "1/a"}\n{"id": "2/a", "registered": "again"}\n')
+    office.kho(*words, "--reinstate", stdin=b'{"id": "1/a"}\n{"id": "2/a", "registered": "again"}\n')
     text = office.kho(*words, stdin=b"".join(b'{"id": "%d/a"}\n' % n for n in (1, 2, 3, 4)), expect=PARTIAL).text
     assert re.findall(r"\S+(?= was erased, but)", text) == ["1/a"] and "left out 3" in text
     assert office.people().keys() == {"1/a", "2/a", "4/a"}
@@ -294,7 +294,7 @@ def test_no_other_failure_of_an_import_hides_a_record_that_has_survived_its_eras
     words, keys = ("import", "people", "-", "--format", "jsonl"), [f"1/{n}" for n in range(25)]
     records = "".join(f'{{"id": "{key}"}}\n' for key in keys).encode()
     office.civil.erase_groups("people", ["1"], accept_absent=True)
-    office.kho(*words, "--accept-erased", stdin=records)
+    office.kho(*words, "--reinstate", stdin=records)
     text = office.kho(*words, stdin=b'{"no": "id"}\n' * 25 + records, expect=6).text
     assert sorted(re.findall(r"\S+(?= was erased, but)", text)) == sorted(keys) and "not listed" in text
 
@@ -306,7 +306,7 @@ def test_no_expiry_time_hides_a_record_that_has_survived_its_erasure(office):
     office.kho("export", "people", path("people.kho"))
     office.civil.erase_groups("people", ["1"])
     words = "import", "people", path("people.kho")
-    office.kho(*words, "--accept-erased", "--no-expiry")
+    office.kho(*words, "--reinstate", "--no-expiry")
     assert "1/a was erased, but" in office.kho(*words, expect=PARTIAL).text
 
 

@@ -70,7 +70,7 @@ def test_only_a_mutated_guard_revives_a_record(office, writer, is_new, stop, mut
     assert revives(office, writer, is_new, stop, mutation)
 
 
-@pytest.mark.parametrize("options", ((), ("--accept-erased",)))
+@pytest.mark.parametrize("options", ((), ("--reinstate",)))
 def test_an_import_never_stores_a_new_key_after_the_erasure_of_its_group(office, options):
     """It would not help to delete the key afterwards, because the import may be killed first."""
     citizen = str(next(citizens))

@@ -103,8 +103,8 @@ def test_an_erasure_in_a_copy_alone_never_reaches_the_original(stored, new):
 
     site.restore("cases", "--point", "1", "--take-over")
     assert site.keys("cases") == ["p1", "p3"]
-    assert "--accept-erasures" in site.rename("trial", "cases", "--take-over", expect=2).text
-    assert "replaces none of its copies" in site.rename("cases", "trial", "--take-over", "--accept-erasures", expect=2).text
+    assert "--erase-again" in site.rename("trial", "cases", "--take-over", expect=2).text
+    assert "replaces none of its copies" in site.rename("cases", "trial", "--take-over", "--erase-again", expect=2).text
     assert site.keys("cases") == ["p1", "p3"]
 
     say("nor does it once the copy is the only one in use")
@@ -224,9 +224,9 @@ def test_an_original_gets_its_name_back_only_with_the_erasures_under_that_name(s
     if state == "moved":
         assert "drop 'cases' first" in moved.rename("cases-old", "cases", "--take-over", expect=2).text
         moved.kho("collection", "drop", "cases", "--yes")
-    assert "--accept-erasures" in moved.rename("cases-old", "cases", expect=2).text
+    assert "--erase-again" in moved.rename("cases-old", "cases", expect=2).text
     assert moved.keys("cases-old") == ["p1", "p2", "p3"]
-    moved.rename("cases-old", "cases", "--accept-erasures")
+    moved.rename("cases-old", "cases", "--erase-again")
     assert moved.keys("cases") == ["p2", "p3"]
 
     moved.restore("cases", "--point", "1", "--take-over")
@@ -235,7 +235,7 @@ def test_an_original_gets_its_name_back_only_with_the_erasures_under_that_name(s
 
 def test_an_original_gets_its_name_back_once_the_erasures_are_repeated_unless_a_hold_forbids_them(stored):
     moved = stored("moved-held")
-    assert "case 'appeal'" in " ".join(moved.rename("cases-old", "cases", "--accept-erasures", expect=6).text.split())
+    assert "case 'appeal'" in " ".join(moved.rename("cases-old", "cases", "--erase-again", expect=6).text.split())
 
     moved.kho("hold", "release", "appeal", "--yes")
     moved.erase("cases-old", "p1")

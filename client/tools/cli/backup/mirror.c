@@ -146,7 +146,7 @@ static const struct option_spec sync_options[] = {
     {"take-over", NULL,
      "Replace the target's collections that are not this mirror's copies. Fence them first. They "
      "go to the trash, and their names keep their grants, except outdated ones."},
-    {"accept-erased", NULL,
+    {"reinstate", NULL,
      "Copy the records whose keys only the target has erased, if the source has stored them "
      "since. Also copy a hold that only the target has released."},
     {NULL, NULL, NULL},

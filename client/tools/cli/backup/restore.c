@@ -40,10 +40,10 @@ static bool replaces_collection(const struct restore_plan *plan)
 static bool erasures_are_accepted(const struct args *args, const struct restore_plan *plan)
 {
     for (size_t i = 0; i < plan->item_count; i++)
-        if (plan->items[i].at_stake > 0 && !plan->options->accept_erasures)
+        if (plan->items[i].at_stake > 0 && !plan->options->erase_again)
             return args_fail(args,
                              "erasures cover live records of %s; add "
-                             "--accept-erasures only if receipts explain them",
+                             "--erase-again only if receipts explain them",
                              restore_asked_name(plan, &plan->items[i]));
     return true;
 }
@@ -208,8 +208,9 @@ static int restore_command(const struct args *args)
         .without_rules = args_flag(args, "no-rules"),
         .allow_empty = args_flag(args, "accept-empty"),
         .plan_only = args_flag(args, "plan"),
-        .accept_erasures = args_flag(args, "accept-erasures"),
-        .accept_erased = args_flag(args, "accept-erased"),
+        .erase_again = args_flag(args, "erase-again"),
+        .reinstate = args_flag(args, "reinstate"),
+        .accept_lost_files = args_flag(args, "accept-lost-files"),
         .take_over = args_flag(args, "take-over"),
         .keys_only = args->word_count > 2 || args_flag(args, "keys-from"),
         .proceed = proceed_until_signal,
@@ -271,14 +272,13 @@ static const struct option_spec restore_options[] = {
     {"no-rules", NULL,
      "Restore no grants, limits or auditors. A backup from another CA or security level needs "
      "this."},
-    {"accept-erasures", NULL,
-     "Erase the records that erasures cover, although this cluster never deleted them. If it has "
-     "missed an erasure, that includes the records that it has stored under those keys since, "
-     "unless you add --accept-erased."},
-    {"accept-erased", NULL,
-     "Proceed even if erased records may return, because a ledger is missing, or because a "
-     "cluster has stored them again without knowing of their erasure. A collection that was lost "
-     "with its cluster then gets no erasures of a later one with its name."},
+    {"erase-again", NULL,
+     "Permanently erase the records that the command lists, in this cluster's collections too, "
+     "because erasures cover their keys."},
+    {"reinstate", NULL,
+     "Keep the records that the command lists, although their keys were erased."},
+    {"accept-lost-files", NULL,
+     "Proceed although files of a ledger are missing, so that erased records may return."},
     {"trust-until", "WHEN",
      "After the theft of a key: ignore all points, policies and erasures that were not saved "
      "before this time, by the clock of the backup's machine. Services are locked out until 'kho "

@@ -364,7 +364,7 @@ static int report_unerased(const struct restore_item *item, int code)
         code, report_error(OPS_EUNHEALTHY,
                            "%s is restored, but it, its trash or its copies may have erased "
                            "records; repeat any erasure that ran during this command or needed "
-                           "--accept-erasures, and check with 'kho verify --deep'",
+                           "--erase-again, and check with 'kho verify --deep'",
                            item->name));
 }
 

@@ -79,7 +79,7 @@ static int rename_collection(const struct args *args, struct connection *connect
     const struct rename rename = {.from = from,
                                   .to = to,
                                   .take_over = args_flag(args, "take-over"),
-                                  .accept_erasures = args_flag(args, "accept-erasures"),
+                                  .erase_again = args_flag(args, "erase-again"),
                                   .observer = &terminal_observer};
     struct ops_error error;
 
@@ -412,7 +412,8 @@ static const struct option_spec undrop_options[] = {
     {"as", "NEW", "Bring the collection back under this name."},
     {"take-over", NULL,
      "If a collection has the name, move it to the trash. The name keeps its grants and settings."},
-    {"accept-erasures", NULL, "Proceed even if erasures cover records that the cluster still has."},
+    {"erase-again", NULL,
+     "Permanently erase the records that the command lists, because erasures cover their keys."},
     YES_OPTION,
     {NULL, NULL, NULL},
 };

@@ -194,10 +194,10 @@ static void print_result(const struct args *args, const struct import_result *re
     if (result->counts.erased > 0)
         report_message("warning: left out %s erased record%s; %s",
                        human_count(result->counts.erased, &erased), plural(result->counts.erased),
-                       args_flag(args, "accept-erasures")
+                       args_flag(args, "skip-erased")
                            ? "remove them from the file too"
-                           : "add --accept-erasures if that is right, and import those who have "
-                             "registered again from a file of their own, with --accept-erased");
+                           : "add --skip-erased if that is right, and import those who have "
+                             "registered again from a file of their own, with --reinstate");
     if (args_flag(args, "json")) {
         print_result_json(result, dry_run);
         return;
@@ -238,7 +238,7 @@ static int load_ledger(const struct args *args, struct import_options *options,
         rc = guard_check(guard, NULL, 0, error);
 
     /* Without the right `list`, the import is a series of a service's puts. */
-    if (rc == KHO_EDENIED && options->accept_erased) {
+    if (rc == KHO_EDENIED && options->reinstate) {
         options->guard = NULL;
         return 0;
     }
@@ -246,7 +246,7 @@ static int load_ledger(const struct args *args, struct import_options *options,
     if (rc == KHO_EDENIED)
         ops_detail(error,
                    "nothing was imported, because erased records could return; ask an admin for "
-                   "the right 'list' on '%s', or add --accept-erased if all records are new",
+                   "the right 'list' on '%s', or add --reinstate if all records are new",
                    guard->collection);
     return rc;
 }
@@ -325,8 +325,8 @@ static int import_into_cluster(const struct args *args, struct import_options *o
         .connection = connection, .collection = name, .view.observer = &terminal_observer};
     char saved_key[KEY_TEMPLATE_SIZE];
     options->guard = &guard;
-    options->accept_erased = args_flag(args, "accept-erased");
-    options->accept_erasures = args_flag(args, "accept-erasures");
+    options->reinstate = args_flag(args, "reinstate");
+    options->skip_erased = args_flag(args, "skip-erased");
     options->create = connection_collection_id(connection, name) == 0;
     if (options->create && !args_flag(args, "create")) {
         code = report_error(
@@ -436,9 +436,8 @@ static const struct option_spec import_options_table[] = {
     {"if-absent", NULL, "Skip each key that has a record, even one with a different value."},
     {"no-compare", NULL,
      "Store every record, and replace any existing one, without comparing them."},
-    {"accept-erasures", NULL,
-     "Leave out the records whose keys have been erased, and exit with 0."},
-    {"accept-erased", NULL,
+    {"skip-erased", NULL, "Exit with 0 although erased keys are left out. This erases nothing."},
+    {"reinstate", NULL,
      "Store the records whose keys were erased before the import, as new registrations."},
     KEY_OPTIONS("Decrypt an encrypted export with"),
     {NULL, NULL, NULL},
@@ -475,7 +474,7 @@ const struct command command_import = {
     .options = import_options_table,
     .rules = OPTION_RULES({"header", OPTION_EXCLUDES, "no-header"},
                           {"accept-multiline", OPTION_EXCLUDES, "no-quotes"},
-                          {"accept-erasures", OPTION_EXCLUDES, "accept-erased"},
+                          {"skip-erased", OPTION_EXCLUDES, "reinstate"},
                           {"if-absent", OPTION_EXCLUDES, "yes"},
                           {"if-absent", OPTION_EXCLUDES, "no-compare"}),
     .run = import_command,

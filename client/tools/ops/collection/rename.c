@@ -198,7 +198,7 @@ static int check_merge(struct ledger *ledger, struct connection *connection,
     struct ledger own = {.count = 0};
     uint64_t at_stake = 0;
     int rc = ledger_load(ledger, connection, datasets[TO], error);
-    if (rc == 0 && !rename->accept_erasures)
+    if (rc == 0 && !rename->erase_again)
         rc = ledger_count_at_stake(ledger, connection, datasets[FROM], &at_stake, error);
 
     /* A hold may have records of its own data set's erasures, so only new entries count. */
@@ -210,7 +210,7 @@ static int check_merge(struct ledger *ledger, struct connection *connection,
     ledger_fini(&own);
     if (rc == 0 && adds)
         rc = check_erases_no_held(ledger, connection, datasets[FROM], error);
-    if (rc != 0 || rename->accept_erasures)
+    if (rc != 0 || rename->erase_again)
         return rc;
 
     /* The erasures in a copy alone would also reach the records that only the backups still have.
@@ -220,7 +220,7 @@ static int check_merge(struct ledger *ledger, struct connection *connection,
         return ops_fail(error, OPS_EUSAGE,
                         "%s key%s erased only in a copy with the name '%s', and the restores of "
                         "'%s' would lose "
-                        "those records too; choose another name, or add --accept-erasures",
+                        "those records too; choose another name, or add --erase-again",
                         human_count(gained, &count), gained == 1 ? " was" : "s were", rename->to,
                         rename->from);
     if (at_stake == 0)
@@ -228,7 +228,7 @@ static int check_merge(struct ledger *ledger, struct connection *connection,
 
     return ops_fail(error, OPS_EUSAGE,
                     "'%s' and its copies have %s record%s whose key%s erased under the name '%s', "
-                    "and would lose %s permanently; check the names, and add --accept-erasures if "
+                    "and would lose %s permanently; check the names, and add --erase-again if "
                     "those are the same people",
                     rename->from, human_count(at_stake, &count), plural(at_stake),
                     at_stake == 1 ? " was" : "s were", rename->to, at_stake == 1 ? "it" : "them");
@@ -243,7 +243,7 @@ static int check_erasures(struct ledger *ledger, struct connection *connection,
     size_t distinct = datasets[TO] != 0 && datasets[TO] != datasets[FROM] ? 2 : 1;
     uint64_t at_stake = 0;
     struct small_text count;
-    for (size_t i = 0; i < distinct && !rename->accept_erasures; i++) {
+    for (size_t i = 0; i < distinct && !rename->erase_again; i++) {
         int rc = ledger_load(ledger, connection, datasets[i], error);
         if (rc == 0)
             rc = ledger_count_at_stake(ledger, connection, datasets[i], &at_stake, error);
@@ -254,7 +254,7 @@ static int check_erasures(struct ledger *ledger, struct connection *connection,
             return ops_fail(
                 error, OPS_EUSAGE,
                 "the ledger would permanently erase %s record%s of '%s' or its trash, which no "
-                "erasure has deleted, so this needs --accept-erasures; " LEDGER_ADVICE,
+                "erasure has deleted, so this needs --erase-again; " LEDGER_ADVICE,
                 human_count(at_stake, &count), plural(at_stake),
                 i == FROM ? rename->from : rename->to);
     }

@@ -9,8 +9,8 @@
 struct rename {
     const char *from; /* the collection's present name, which may be kho.trash.ID */
     const char *to;
-    bool take_over;       /* move a collection that is named `to` to the trash */
-    bool accept_erasures; /* see rename_run() */
+    bool take_over;   /* move a collection that is named `to` to the trash */
+    bool erase_again; /* see rename_run() */
     const struct ops_observer *observer;
 };
 
@@ -27,7 +27,7 @@ int rename_check(struct connection *connection, const struct rename *rename,
  * name, but may have missed a concurrent erasure.
  *
  * Any entry may be forged, so if one covers a record that the data set still has, the call fails
- * with OPS_EUSAGE unless `accept_erasures` is set. The same holds if the new name has the erasures
+ * with OPS_EUSAGE unless `erase_again` is set. The same holds if the new name has the erasures
  * of a copy alone (former_names.h), or if revival_check() finds records. If such erasures cover a
  * record of a legal hold, the call fails with KHO_EHELD in any case. */
 int rename_run(struct connection *connection, const struct rename *rename, struct ops_error *error);

@@ -170,11 +170,11 @@ static int check_consent(const struct search *search, const struct rename *renam
 {
     struct small_text text;
     size_t count = count_candidates(search, OWN_NONE);
-    if (count > 0 && !rename->accept_erasures) {
+    if (count > 0 && !rename->erase_again) {
         ops_fail(
             error, OPS_EUSAGE,
             "'%s' would bring back %s %s%s erased under the name '%s'; choose another name, or add "
-            "--accept-erasures to erase each such copy permanently",
+            "--erase-again to erase each such copy permanently",
             rename->from, human_count(count, &text), search->objects ? "object" : "record",
             count == 1 ? " that was" : "s that were", rename->to);
         if (search->owner_in_use)

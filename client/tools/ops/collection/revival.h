@@ -15,7 +15,7 @@
  * with that data set's collection in use, or else with the one that was last dropped. It changes
  * nothing in the cluster, and returns 0, an error of libkho, or OPS_EUSAGE:
  *
- * - If that collection lacks such a key, the call fails unless `accept_erasures` is set. It then
+ * - If that collection lacks such a key, the call fails unless `erase_again` is set. It then
  *   adds an entry to `ledger` that suppresses the record.
  * - If it has stored the key again, the call fails, unless the record has the same value and is
  *   newer than the erasure. The values of objects are not compared.

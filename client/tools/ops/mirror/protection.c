@@ -236,14 +236,13 @@ int protection_match_policy(struct track *track)
 static bool hold_is_omitted(const struct track *track, const char *hold)
 {
     const struct mirror *mirror = track->mirror;
-    if (mirror->options->accept_erased ||
-        !is_released(&mirror->target, &(struct kho_policy){0}, hold))
+    if (mirror->options->reinstate || !is_released(&mirror->target, &(struct kho_policy){0}, hold))
         return false;
 
     if (!track->omits_hold)
         ops_incomplete(mirror->options->observer,
                        "warning: the target has released the hold %s, so it is not copied; release "
-                       "it in the source too, or run 'kho mirror sync --accept-erased' to bring it "
+                       "it in the source too, or run 'kho mirror sync --reinstate' to bring it "
                        "back with all its records",
                        hold);
     return true;

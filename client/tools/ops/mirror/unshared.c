@@ -23,7 +23,7 @@ struct search {
     struct ledger entries;             /* those that only the target has */
     struct ledger shared;              /* those of them that concern the whole family */
     bool objects;                      /* the collection holds objects */
-    bool accept_erased;                /* a record that is newer than its entry does not count */
+    bool reinstate;                    /* a record that is newer than its entry does not count */
     bool is_denied;                    /* the mirror has no right to store `shared` */
     uint64_t count;                    /* of the records or objects under `entries` */
     struct key_text named[NAMED_MAX];  /* the keys of the first ones */
@@ -77,7 +77,7 @@ static bool is_suppressed(const void *arg, const struct kho_result *record)
     if (search->objects && !object_key_is_head(record->key, record->key_len))
         return false;
     return ledger_suppresses(&search->entries, record->key, record->key_len, record->version) ||
-           (!search->accept_erased &&
+           (!search->reinstate &&
             ledger_is_unknown_to(&search->entries, &search->known, record->key, record->key_len));
 }
 
@@ -142,7 +142,7 @@ int unshared_check(struct track *track, const struct kho_collection_info *source
         began_s < result->until_s)
         return 0;
 
-    struct search search = {.accept_erased = mirror->options->accept_erased};
+    struct search search = {.reinstate = mirror->options->reinstate};
     int rc = find_entries(track, &search);
     if (rc == 0 && search.entries.count > 0)
         rc = find_records(track, source, &search);
@@ -188,7 +188,7 @@ int unshared_refuse(const struct track *track)
         track->mirror->error, KHO_ENOTDELETED,
         "a new copy would lack or revive %" PRIu64 " %s%s that only the target has erased; "
         "repeat those erasures in the source, or write each record that must stay there again, "
-        "and run 'kho mirror sync --accept-erased' ('If a new copy is refused' in the mirror's "
+        "and run 'kho mirror sync --reinstate' ('If a new copy is refused' in the mirror's "
         "guide)",
         result->count, result->objects ? "object" : "record", plural(result->count));
 }

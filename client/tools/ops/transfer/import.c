@@ -149,7 +149,7 @@ static void report_slot(struct import *im, const struct batch *batch, const stru
 static void count_erased(struct import *im, const void *key, size_t key_len, uint64_t line)
 {
     struct key_text text;
-    if (im->counts.erased++ < ERASED_NAMED_MAX && !im->options->accept_erasures)
+    if (im->counts.erased++ < ERASED_NAMED_MAX && !im->options->skip_erased)
         ops_incomplete(im->options->observer, "%s:%llu: %s is left out, because it has been erased",
                        im->options->splitter.source, (unsigned long long)line,
                        key_escape(key, key_len, &text));
@@ -616,8 +616,7 @@ static void preview_key(const struct import *im, struct import_result *plan)
 static struct kho_version record_version(const struct import *im)
 {
     const struct kho_version proven = im->record.after_erasure;
-    return im->options->accept_erased && proven.counter <= im->accepted.counter ? im->accepted
-                                                                                : proven;
+    return im->options->reinstate && proven.counter <= im->accepted.counter ? im->accepted : proven;
 }
 
 static bool record_is_erased(const struct import *im)

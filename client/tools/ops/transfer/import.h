@@ -26,9 +26,9 @@ struct import_options {
     bool plan;             /* compare the records with the collection's, but write nothing */
     /* It leaves out the erased keys, and has had a guard_check(). NULL is allowed. */
     struct guard *guard;
-    bool accept_erasures; /* the erased keys are not named, and do not make the result incomplete */
-    bool accept_erased;   /* the erasures that `guard` knows at the start leave nothing out */
-    bool erasable; /* the collection has or can get erasures, so `guard` must admit each write */
+    bool skip_erased; /* the erased keys are not named, and do not make the result incomplete */
+    bool reinstate;   /* the erasures that `guard` knows at the start leave nothing out */
+    bool erasable;    /* the collection has or can get erasures, so `guard` must admit each write */
     /* Is called for each failure that does not end the import. failure->status is OPS_EFAILED for
      * an invalid record or a repeated key, OPS_EUNHEALTHY for a record that was stored
      * despite its erasure, and otherwise the error from writing the record. */

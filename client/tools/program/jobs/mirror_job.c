@@ -128,7 +128,7 @@ static int run(struct job *job, struct ops_error *error)
     struct mirror_options options = {.names = mirror_names(args),
                                      .once = state->once,
                                      .take_over = args_flag(args, "take-over"),
-                                     .accept_erased = args_flag(args, "accept-erased"),
+                                     .reinstate = args_flag(args, "reinstate"),
                                      .event = event_cb,
                                      .proceed = proceed_cb,
                                      .arg = job,

@@ -497,16 +497,16 @@ static int miss_entries(const struct inventory *inventory, const char *cause,
                         struct ops_error *error)
 {
     char *text = ops_format("%s", cause);
-    if (inventory->accepts_erased) {
+    if (inventory->accepts_lost_files) {
         ops_warn(inventory->observer, "warning: erased records may return: %s", text);
     } else {
         ops_fail(error, OPS_EUSAGE,
                  "erased records could return, because a ledger is incomplete: %s", text);
-        ops_detail(error, "copy its files into the directory, or restore with --accept-erased and "
-                          "repeat the erasures of your receipts");
+        ops_detail(error, "copy its files into the directory, or restore with --accept-lost-files "
+                          "and repeat the erasures of your receipts");
     }
     free(text);
-    return inventory->accepts_erased ? 0 : OPS_EUSAGE;
+    return inventory->accepts_lost_files ? 0 : OPS_EUSAGE;
 }
 
 /* Adds the points of one ledger, the newest first. If the admin has given a key, an unencrypted

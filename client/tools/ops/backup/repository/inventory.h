@@ -30,8 +30,8 @@ struct inventory {
     struct inventory_point *points; /* parallel to the catalog's entries */
     struct policy_source *sources;  /* the distinct maps, whose bytes the inventory owns */
     size_t source_count;
-    struct catalog later; /* the points that inventory_init_until() has taken out of `catalog` */
-    bool accepts_erased;  /* the caller may set this, to make a missing ledger a mere warning */
+    struct catalog later;    /* the points that inventory_init_until() has taken out of `catalog` */
+    bool accepts_lost_files; /* the caller may set this, to make a missing ledger a mere warning */
     /* inventory_judge() sets the rest. */
     struct inventory_head
         *heads; /* the target, and then the others from the newest to the oldest */

@@ -197,7 +197,7 @@ static int load_ledgers(struct restore_plan *plan, struct restore_item *item, st
      * unless erasures are distrusted or the name has another data set. A mere plan needs them too
      * if a forged entry would make the restore refuse, because the quick check can miss that. */
     const struct restore_options *options = plan->options;
-    bool is_dispensable = options->keys_only || (options->plan_only && options->accept_erasures);
+    bool is_dispensable = options->keys_only || (options->plan_only && options->erase_again);
     item->ledger_partial =
         is_dispensable && item->trusted == NULL && (named == 0 || named == item->settings.dataset);
 
@@ -257,7 +257,7 @@ static int check_successor(const struct restore_plan *plan, const struct restore
 {
     const struct timeline *timeline = &plan->inventory.timeline;
     const struct point *point = &item->chain.point;
-    if (item->action != RESTORE_COPY || plan->options->accept_erasures)
+    if (item->action != RESTORE_COPY || plan->options->erase_again)
         return 0;
 
     /* A copy that leaves its family follows its original. */
@@ -285,8 +285,8 @@ static int check_successor(const struct restore_plan *plan, const struct restore
              "nothing was restored, because point %u of %s is of a collection that was lost with "
              "its cluster, and another cluster has since backed up another collection as %s",
              point->number, point->collection, later->name);
-    ops_detail(error, "if that one continues it, add --accept-erasures to apply its erasures too");
-    ops_detail(error, "if it is unrelated, add --accept-erased, and restore this point under a new "
+    ops_detail(error, "if that one continues it, add --erase-again to apply its erasures too");
+    ops_detail(error, "if it is unrelated, add --reinstate, and restore this point under a new "
                       "name with --as");
     return OPS_EUSAGE;
 }
@@ -309,7 +309,7 @@ static int check_proof(struct restore_plan *plan, const struct restore_item *ite
     const struct inventory *inventory = &plan->inventory;
     const struct point *point = &item->chain.point;
     struct connection *connection = plan->remote.connection;
-    if (item->action != RESTORE_COPY || plan->options->accept_erased || item->ledger.count == 0 ||
+    if (item->action != RESTORE_COPY || plan->options->reinstate || item->ledger.count == 0 ||
         !meets_other_cluster(inventory, point->cluster))
         return 0;
 
@@ -331,7 +331,7 @@ static int check_proof(struct restore_plan *plan, const struct restore_item *ite
         error, OPS_EUSAGE,
         "nothing was restored, because point %u of %s has %" PRIu64 " erased key%s that its "
         "cluster has stored again without knowing of the erasure; restore an earlier point, or "
-        "add --accept-erased, and then erase each person who has not registered again",
+        "add --reinstate, and then erase each person who has not registered again",
         point->number, point->collection, found.count, plural(found.count));
     for (size_t i = 0; i < kho_min(found.count, INVENTORY_NAMED_MAX); i++)
         ops_detail(error, "erased key: %s", found.keys[i].text);
@@ -347,11 +347,12 @@ int erasures_plan(struct restore_plan *plan, struct ops_error *error)
             continue;
 
         /* A missing ledger must not stop the whole restore if its collection gets no records. */
-        plan->inventory.accepts_erased = plan->options->accept_erased || !restore_creates(item);
+        plan->inventory.accepts_lost_files =
+            plan->options->accept_lost_files || !restore_creates(item);
         rc = check_successor(plan, item, error);
         if (rc == 0)
             rc = load_ledgers(plan, item, &item->ledger, error);
-        plan->inventory.accepts_erased = plan->options->accept_erased;
+        plan->inventory.accepts_lost_files = plan->options->accept_lost_files;
 
         if (rc == 0)
             rc = check_proof(plan, item, error);
@@ -366,14 +367,13 @@ static int refuse_newer(const struct restore_plan *plan, const struct restore_it
                         struct ops_error *error)
 {
     const struct lost_erasures *lost = &item->lost;
-    ops_fail(
-        error, OPS_EUSAGE,
-        "nothing was restored, because the backup has erasures of %s that this cluster has "
-        "missed, and it has stored %" PRIu64 " record%s under their keys since; add "
-        "--accept-erasures to erase all these keys, or add %s--accept-erased to keep the newer "
-        "records as new registrations",
-        restore_asked_name(plan, item), lost->newer, plural(lost->newer),
-        lost->older > 0 ? "both that and " : "");
+    ops_fail(error, OPS_EUSAGE,
+             "nothing was restored, because the backup has erasures of %s that this cluster has "
+             "missed, and it has stored %" PRIu64 " record%s under their keys since; add "
+             "--erase-again to erase all these keys, or add %s--reinstate to keep the newer "
+             "records as new registrations",
+             restore_asked_name(plan, item), lost->newer, plural(lost->newer),
+             lost->older > 0 ? "both that and " : "");
     for (size_t i = 0; i < lost->named_count; i++)
         ops_detail(error, "erased key%s: %s", lost->is_newer[i] ? ", stored again" : "",
                    lost->named[i].text);
@@ -386,7 +386,7 @@ int erasures_plan_lost(struct restore_plan *plan, struct ops_error *error)
     int rc = 0;
 
     /* The plan of the item's own ledger refuses a missing one, if that matters. */
-    plan->inventory.accepts_erased = true;
+    plan->inventory.accepts_lost_files = true;
     for (struct restore_item *item = plan->items; rc == 0 && item < plan->items + plan->item_count;
          item++) {
         const uint64_t dataset = item->settings.dataset;
@@ -422,13 +422,13 @@ int erasures_plan_lost(struct restore_plan *plan, struct ops_error *error)
         rc = check_successor(plan, item, error);
         if (rc == 0)
             rc = lost_erasures_find(&item->lost, &plan->inventory, plan->remote.connection, dataset,
-                                    restored, options->accept_erased, error);
-        if (rc == 0 && item->lost.newer > 0 && !options->accept_erasures && !options->accept_erased)
+                                    restored, options->reinstate, error);
+        if (rc == 0 && item->lost.newer > 0 && !options->erase_again && !options->reinstate)
             rc = refuse_newer(plan, item, error);
         if (options->keys_only)
             item->at_stake = item->lost.older;
     }
-    plan->inventory.accepts_erased = options->accept_erased;
+    plan->inventory.accepts_lost_files = options->accept_lost_files;
     return rc;
 }
 

@@ -6,12 +6,12 @@
 #include "client/tools/ops/backup/restore/restore_plan.h"
 
 /* Loads the ledger that the restore will store for each item, and sets the item's `at_stake`.
- * Without `accept_erasures`, it returns OPS_EUSAGE if an item has a doubtful successor
+ * Without `erase_again`, it returns OPS_EUSAGE if an item has a doubtful successor
  * (identity.h). */
 int erasures_plan(struct restore_plan *plan, struct ops_error *error);
 
 /* Sets `lost` in the first item of each family, and raises its `at_stake`. Returns OPS_EUSAGE if
- * the target has stored such keys again, unless `accept_erasures` or `accept_erased` is set. */
+ * the target has stored such keys again, unless `erase_again` or `reinstate` is set. */
 int erasures_plan_lost(struct restore_plan *plan, struct ops_error *error);
 
 /* For a plan with `keys_only`, whose item has an empty ledger. Adds the erasures that concern the

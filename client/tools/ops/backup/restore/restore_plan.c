@@ -1070,12 +1070,12 @@ static int plan_open(struct restore_plan *plan, const struct target *target,
         return rc;
 
     connection_refresh(plan->remote.connection);
-    plan->inventory.accepts_erased = options->accept_erased;
+    plan->inventory.accepts_lost_files = options->accept_lost_files;
     rc = inventory_judge(&plan->inventory, plan->remote.connection, options->without_rules, error);
 
     /* An admin who restores into the later collection takes both to be about the same people. */
-    plan->inventory.timeline.parts_lost = options->accept_erased && !options->accept_erasures &&
-                                          !options->take_over && !options->keys_only;
+    plan->inventory.timeline.parts_lost =
+        options->reinstate && !options->erase_again && !options->take_over && !options->keys_only;
     if (rc == 0 && !whole)
         rc = find_chain(plan, error);
     if (rc == 0 && !whole)

@@ -27,9 +27,10 @@ struct restore_options {
     uint64_t at_ms;
     /* If this is not 0, all later points, policies and erasures are distrusted (distrust.h). */
     uint64_t trust_until_ms;
-    bool plan_only;       /* the plan will not be carried out, so it takes no backup point */
-    bool accept_erasures; /* the caller goes on whatever the items' `at_stake` is */
-    bool accept_erased;   /* it goes on although erased records may return */
+    bool plan_only;         /* the plan will not be carried out, so it takes no backup point */
+    bool erase_again;       /* the caller goes on whatever the items' `at_stake` is */
+    bool reinstate;         /* the records that a refusal would list win over their erasures */
+    bool accept_lost_files; /* it goes on although a ledger is incomplete */
     /* For one collection. */
     uint32_t point;   /* 0 for the latest */
     const char *name; /* the name that it gets; see remote_check_name() */
