@@ -7,7 +7,7 @@ HERE = Path(__file__).parent
 SAMPLES = HERE / "samples"
 ROWS = [line.split() for line in (HERE / "releases.txt").read_text().splitlines() if line[:1].isdigit()]
 VERSIONS = [row[0] for row in ROWS]
-LAST_RELEASE = VERSIONS[-1]
+LAST_RELEASE, LAST_COMMIT = ROWS[-1][:2]
 
 # The options of a node that shares the machine with other tests.
 MODEST = "--busy-poll-us", "0", "--reserve", "64M"

@@ -1,7 +1,8 @@
 """Runs every command and job as an admin's scripts would, and collects the names in their output.
 
 Each step stands for a script that somebody has written for a release. Add steps for new commands, but if an
-existing step fails, correct the product. A name must not depend on timing, so a step waits for its state.
+existing step fails, correct the product, unless the changelog has an upgrade step for that.
+A name must not depend on timing, so a step waits for its state.
 """
 
 import contextlib
@@ -19,7 +20,7 @@ from gateway import Gateway
 from harness import BIN, add_cleanup, moment, path, reserve_ports, run, wait_for
 from members import free_ports
 from passing_time import Job
-from released import MODEST, is_at_least
+from released import MODEST
 from wire import Proxy
 
 TYPES = {dict: "object", list: "array", str: "string", bool: "boolean", int: "number", float: "number"}
@@ -105,9 +106,6 @@ class Tour:
     def steps(self, script):
         for line in script.strip().splitlines():
             self.step(line)
-
-    def tools_are_at_least(self, version):
-        return is_at_least(self.step("kho version")["version"], version)
 
     def start_node(self, name):
         self.nodes[name] = self.clusters.member(
@@ -310,7 +308,7 @@ class Tour:
         self.watch("kho_repair_state", "kho_mirror_lag_seconds", "kho_probe_read_duration_seconds",
                    "kho_collection_replicas", "kho_principal_info", "kho_expiry_last_success_timestamp_seconds",
                    "kho_sweep_last_success_timestamp_seconds")
-        wait_for("a job's report of its rotation, which 0.1.0 lacks",
+        wait_for("a job's report of its rotation",
                  lambda: self.step("kho status --deadline 10s -> any")["jobs"].get("rotations") != [], 120)
         self.steps("""
             kho waiver add backup/events
@@ -351,9 +349,6 @@ class Tour:
             self.note("kho-agent monitor " + document, json.loads(fetch(f"http://{self.monitor}{document}")))
 
     def new_archive(self):
-        if not self.tools_are_at_least("0.3.0"):
-            return
-
         job = self.start_job("audit", path("new-audit"), "--certs", path("pki/auditor/main"))
         self.note_event(job, "directory_changed")
         self.step("kho waiver add volumes/main")
@@ -381,9 +376,8 @@ class Tour:
             kho collection undrop notes
             kho collection rename earlier people --take-over --yes
             kho collection drop notes --permanent --yes
-            kho trash empty --yes""")
-        if self.tools_are_at_least("0.6.0"):
-            self.step("kho trash forget --until 2020-01-01 --yes")
+            kho trash empty --yes
+            kho trash forget --until 2020-01-01 --yes""")
 
     def membership(self):
         d, e = self.start_node("d"), self.start_node("e")
@@ -408,12 +402,12 @@ class Tour:
         self.watch("kho_rebalance_partitions")
         monitor.stop()
         self.nodes["d"].start()
-        self.steps(f"""
+        self.steps("""
             kho cluster rebalance
             kho node drain d
             kho node undrain d
             kho node drain d
-            kho auditor rm main {"--yes" * self.tools_are_at_least("0.2.0")}
+            kho auditor rm main --yes
             kho node rm d""")
         self.nodes["c"].stop()
         self.steps(f"""
@@ -423,8 +417,6 @@ class Tour:
             kho node destroyed c --yes""")
 
     def recovery(self):
-        if not self.tools_are_at_least("0.2.0"):
-            return
         backup = "guarded --key-file backup.keys"
         Path(path("keys.txt")).write_text("2/name\n")
         self.steps(f"""
@@ -448,9 +440,6 @@ class Tour:
             kho backup status guarded""")
 
     def findings(self):
-        if not self.tools_are_at_least("0.3.0"):
-            return
-
         # The loss is below the default threshold.
         backup = "watched land --key-file backup.keys"
         Path(path("land.csv")).write_text("id,owner\n" + "".join(f"{number},Lan\n" for number in range(100)))
