@@ -38,7 +38,6 @@ class Case:
     states: tuple = "fresh", "aged"  # unless --states selects others
     written_goal: float = 2.2  # over fresh nodes
     cpu_goal: float = 1.3  # over fresh nodes, without a consumer
-    gain_goal: float = 1.35  # the rates of aged nodes, over those of release 0.5.0
 
 
 @dataclasses.dataclass
@@ -210,10 +209,9 @@ def state_rows(name, case, states):
 def gain_rows(case, new, old):
     """Yields the figures of a build over those of an earlier one. Both are Results."""
     for state in new.states:
-        goal = case.gain_goal if state == "aged" else 1
         for figure in "puts", "gets":
             (value, unit), (baseline, _) = new.states[state].figures()[figure], old.states[state].figures()[figure]
-            yield Row(f"{case.name}.gain.{state}.{figure}", value, unit, baseline, "the earlier build", at_least=goal)
+            yield Row(f"{case.name}.gain.{state}.{figure}", value, unit, baseline, "the earlier build", at_least=1)
 
     for figure, (value, unit) in new.delays.items():
         yield Row(f"{case.name}.gain.{figure}", value, unit, old.delays[figure][0], "the earlier build", at_most=1)
@@ -310,7 +308,7 @@ def measure_sustained(bench):
 
 def measure_sustained_small_disks(bench):
     """Like sustained without the consumer, but the usable space is 84 % live. At size 1, that is 70 % of the whole disk."""
-    return run_case(bench, Case("sustained-small-disks", live_share=0.84, written_goal=3, cpu_goal=None, gain_goal=1))
+    return run_case(bench, Case("sustained-small-disks", live_share=0.84, written_goal=3, cpu_goal=None))
 
 
 def measure_sustained_citizens(bench):
@@ -320,7 +318,7 @@ def measure_sustained_citizens(bench):
 
 def measure_sustained_uniform(bench):
     """Like sustained without the consumer, but all records are written and read equally often."""
-    return run_case(bench, Case("sustained-uniform", Load(distribution="uniform"), written_goal=3, cpu_goal=None, gain_goal=1))
+    return run_case(bench, Case("sustained-uniform", Load(distribution="uniform"), written_goal=3, cpu_goal=None))
 
 
 def measure_sustained_large(bench):

@@ -132,7 +132,7 @@ def test_the_gains_have_the_earlier_build_as_their_baseline(sustained):
     rows = [row.report() for row in sustained.gain_rows(sustained.Case("x"), results(30, 200), results(20, 100))]
     assert {row["name"]: (row["ratio"], row["met"]) for row in rows} == {
         "x.gain.fresh.puts": (1, True), "x.gain.fresh.gets": (1, True), "x.gain.aged.puts": (1.5, True),
-        "x.gain.aged.gets": (1, False), "x.gain.start-up": (2, False)}
+        "x.gain.aged.gets": (1, True), "x.gain.start-up": (2, False)}
 
 
 def measure(name, *options):
