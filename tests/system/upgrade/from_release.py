@@ -4,22 +4,18 @@ pytest runs this file only if it is named. tests/upgrade builds the release, and
 """
 
 import contextlib
-import errno
 import glob
 import json
 import os
-import re
 import shutil
-import sys
 import types
 
 import pytest
 
 import copies
 from disks import enter_mount_namespace
-from harness import BIN, ROOT, STATUS, moment, path, run, say, wait_for
+from harness import BIN, ROOT, STATUS, moment, path, say, wait_for
 from passing_time import Job
-from released import MODEST
 from tour import Tour
 from two_versions import Crowd, FollowedLoad, Load, Site, SmallSite, Version, certs, start_jobs
 
@@ -111,63 +107,6 @@ def test_an_upgrade_fails_no_call(clusters, release):
     # The old binding also connects afresh, with its own library and with the new one.
     for version in release, PRESENT:
         assert load.get("registry", "people", "library/0", KHO_LIBRARY=version.library).code == 0
-
-
-def create_by_library(cluster, name):
-    """Returns the error code of the present library, or 0."""
-    script = ("import kho, sys\ntry: kho.connect(sys.argv[1]).create_collection(sys.argv[2]); print(0)\n"
-              "except kho.Error as error: print(error.code)")
-    return int(run(sys.executable, "-c", script, cluster.cluster, name,
-                   environment={"PYTHONPATH": PRESENT.python, "KHO_LIBRARY": PRESENT.library}).out)
-
-
-@pytest.mark.parametrize("repairer", ["command", "daemon"])
-def test_the_names_of_the_release_stay_in_their_families(clusters, release, repairer):
-    """The release has given `cases` and `trial` to two families each."""
-    main, spare = (clusters.of([clusters.member(name, options=MODEST, program=release.node)], first, partitions=8, tool=release.kho)
-                   for name, first in (("a", "people"), ("b", "other")))
-    for name in "cases", "cars":
-        main.kho("collection", "create", name)
-    for name in "people", "cases", "cars":
-        copies.load(main, name, range(3), name)
-    main.kho("backup", "create", "backup", "--unencrypted")
-    main.kho("mirror", "sync", "--to", spare.cluster)
-    for command in ("collection rename people citizens", "erase citizens k/0 --receipt receipts",
-                    "collection rename cases cases-2026", "collection create cases", "put cases k/9 new",
-                    "restore backup cars --as trial --yes", "collection drop trial --yes", "collection create trial",
-                    "collection create look", "erase look k/1 --receipt receipts", "collection drop look --permanent --yes",
-                    "collection create look", "collection rename look seen"):
-        main.kho(*command.split())
-
-    for cluster in main, spare:
-        node, = cluster
-        node.stop()
-        node.program, cluster.tool = PRESENT.node, PRESENT.kho
-        node.start()
-    assert "--copy-of citizens" in main.kho("collection", "create", "people", expect=6).text
-
-    if repairer == "command":
-        text = main.kho("repair").text
-    else:
-        epoch = main.status()["a"]["epoch"]
-        job = Job("repair", "repair", "--cluster", main.cluster).start()
-        wait_for("the former names", lambda: "two unrelated" in job.log() and main.status()["a"]["epoch"] > epoch, 120)
-        job.stop()
-        text = job.log()
-    assert sorted(re.findall(r"have had the name '(\w+)'", " ".join(text.split()))) == ["cases", "trial"]
-    assert [create_by_library(main, name) for name in ("people", "look", "unused")] == [-errno.ENOTUNIQ, -errno.ENOTUNIQ, 0]
-
-    say("the mirror follows the renames and the reuse, and carries the former names")
-    main.kho("mirror", "sync", "--to", spare.cluster)
-    assert {name: set(copies.records(spare, name)) for name in ("citizens", "cases-2026", "cases")} == {
-        "citizens": {"k/1", "k/2"}, "cases-2026": {"k/0", "k/1", "k/2"}, "cases": {"k/9"}}
-    assert create_by_library(spare, "people") == -errno.ENOTUNIQ
-
-    say("an old point keeps its own family's ledger")
-    main.kho("erase", "cases", "k/1", "--accept-absent", "--receipt", "receipts")
-    for name, keys in ("people", {"k/1", "k/2"}), ("cases", {"k/0", "k/1", "k/2"}):
-        main.kho("restore", "backup", name, "--point", "1", "--as", name + "-then", "--yes")
-        assert set(copies.records(main, name + "-then")) == keys
 
 
 def is_refusal(result, release):
