@@ -96,8 +96,6 @@ async def compare(file, twin, calls, base=0):
     for step, (method, *arguments) in enumerate(calls):
         if isinstance(file, kho.AsyncObject) and not hasattr(file, method):
             continue
-        if method == "tell" and twin.closed and not isinstance(file, kho.AsyncObject):
-            continue  # See test_a_closed_file_tells_its_position.
         own = [bytearray(argument) if isinstance(argument, bytearray) else argument for argument in arguments]
         if method == "seek" and own[1] == io.SEEK_SET:
             own[0] += base
@@ -156,15 +154,6 @@ def test_a_writer_agrees_with_a_file(site, limit):
 
     draw = random.Random(limit)
     in_asyncio(site, main)
-
-
-def test_a_closed_file_tells_its_position(site):
-    """Programs for 0.1.0 may count their bytes in this way."""
-    with create(site) as writer:
-        writer.write(b"scan")
-    with reopen(site) as reader:
-        reader.read()
-    assert (writer.tell(), reader.tell()) == (4, 4)
 
 
 def test_seeks_cross_the_uneven_parts_of_an_upload(site):

@@ -202,6 +202,7 @@ class ObjectWriter(io.BufferedIOBase):
         return True
 
     def tell(self) -> int:
+        _check_open(self)
         return self._size
 
     def write(self, data: Any) -> int:
@@ -304,6 +305,7 @@ class _RawReader(io.RawIOBase):
         return True
 
     def seek(self, offset: int, whence: int = io.SEEK_SET) -> int:
+        _check_open(self)
         if whence not in (io.SEEK_SET, io.SEEK_CUR, io.SEEK_END):
             raise _SeekError(errno.EINVAL, f"whence {whence} is not 0, 1 or 2")
         position = (0, self._position, self._end)[whence] + offset
