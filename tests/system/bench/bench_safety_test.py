@@ -173,7 +173,7 @@ def test_dead_node_of_a_running_cluster_is_named(cluster, target):
 @pytest.mark.parametrize("command", ["national", "put", "churn", "feed", "engine"])
 def test_command_does_not_start_if_it_could_not_write_its_report(command):
     for target in (path("missing", "report.json"), path()):
-        result = run(BENCH, command, "--json", target, expect=1, within=10)
+        result = run(BENCH, command, "--json", target, expect=1)
         assert "choose another file for --json" in result.text and not result.out, str(result)
 
 

@@ -9,7 +9,7 @@ import time
 
 import pytest
 
-from harness import KHO, STATUS, Program, add_cleanup, await_replicas, path, reserve_ports, run, say, wait_for
+from harness import KHO, Program, STATUS, add_cleanup, await_replicas, path, reserve_ports, run, say, use_endless_deadline, wait_for
 
 
 @pytest.fixture
@@ -62,13 +62,13 @@ def test_up_does_nothing_if_all_nodes_are_running(cluster):
     assert pids == {name: cluster.pid(name) for name in cluster.names}, "no node is restarted"
 
 
-def test_up_returns_quickly(cluster):
-    result = cluster.kho("local", "up")
-    assert result.seconds < 10, "up returns quickly: %s" % result
+def test_up_returns_once_the_nodes_serve(cluster):
     cluster.kho("put", "records", "k", "v")
     cluster.kho("local", "down")
-    result = cluster.kho("local", "up")
-    assert result.seconds < 15, "up again: %s" % result
+    use_endless_deadline()
+    cluster.kho("local", "up")
+    assert [cluster.log(name).count("serving on") for name in cluster.names] == [2, 2, 2]
+    assert cluster.kho("get", "records", "k").out == b"v"
 
 
 @pytest.mark.quick

@@ -14,7 +14,6 @@ import signal
 import socket
 import subprocess
 import sys
-import time
 from pathlib import Path
 from unittest import mock
 
@@ -27,6 +26,7 @@ pytestmark = [pytest.mark.unsanitized, pytest.mark.usefixtures("no_stalls")]
 
 kho = raw_objects.binding()
 GREETING_SIZE = 100
+HOUR_MS = 3600000
 
 
 @pytest.fixture(scope="module")
@@ -228,14 +228,12 @@ def test_worker_maps_only_its_own_channel_and_no_value_stays_there(connect):
 # --- Failures ---
 
 def test_stopped_relay_keeps_no_call_beyond_its_deadline_and_applies_none_later(connect, host_relays, collection):
-    client = connect()
+    client = connect(deadline_ms=HOUR_MS)  # A call that waits for this default fails the test.
     pause(relay_of(client))
-    began = time.monotonic()
     late = error_of(client.put, collection, "key", bytes(1 << 20), timeout=0.1)
     assert late.name == "EDEADLINE" and "host relay" in late.detail
     assert error_of(client.get, collection, "key", timeout=0.1).name == "EDEADLINE"
-    assert error_of(connect, timeout=0.1).name == "EDEADLINE"
-    assert time.monotonic() - began < 30, "the calls have not waited for the default deadline"
+    assert error_of(connect, timeout=0.1, deadline_ms=HOUR_MS).name == "EDEADLINE"
 
     host_relays.signal(signal.SIGCONT)
     client.flush()
@@ -410,9 +408,8 @@ asyncio.run(main())"""), stderr=subprocess.STDOUT)
 
 def test_slow_start_keeps_no_call_beyond_its_deadline_and_leaves_no_child(connect):
     script = Path(path("slow"))
-    script.write_text("#!/bin/sh\nexec sleep 100\n")
+    script.write_text("#!/bin/sh\nexec sleep 100\n")  # This outlasts the patience of run().
     script.chmod(0o755)
-    began = time.monotonic()
     run(*program(f"""
 try:
     kho.connect(relay={str(script)!r}, timeout=0.1)
@@ -424,7 +421,6 @@ try:
     raise AssertionError(os.waitpid(-1, os.WNOHANG))
 except ChildProcessError:
     pass"""))
-    assert time.monotonic() - began < 50, "nothing has waited for the script"
 
 
 def test_relay_keeps_no_secret_of_its_first_worker_and_dumps_no_memory(connect):

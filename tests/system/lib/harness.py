@@ -287,6 +287,13 @@ def pause(*pids):
     wait_for("the processes have stopped", lambda: all(map(has_stopped, pids)))
 
 
+def use_endless_deadline():
+    """Makes an hour the default deadline. A command that waits for that deadline then fails the test, however fast the machine is."""
+    os.environ["KHO_CONFIG"] = path("patient.conf")
+    with open(path("patient.conf"), "w", encoding="ascii") as file:
+        file.write("deadline = 1h\n")
+
+
 def moment():
     """Returns a time for --at or --since. The pauses keep it apart from the versions of the writes before and
     after it, and from the cursor of a later backup."""

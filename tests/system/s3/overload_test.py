@@ -259,7 +259,8 @@ def test_one_caller_cannot_take_all_memory(gateway):
             connection.setblocking(False)
         feeding = pool.submit(feed)
         try:
-            time.sleep(4)  # The greedy caller's last requests wait for memory.
+            wait_for("the greedy caller's share", lambda: gateway.metrics()["kho_s3_buffer_bytes"] > 72 * MIB, 60)
+            time.sleep(4)  # The greedy caller's last requests wait for memory, and must not get it.
             assert 72 * MIB < gateway.metrics()["kho_s3_buffer_bytes"] < 80 * MIB
             assert send(gateway, put("large", 16 * MIB, access_key=other) + bytes(16 * MIB)) == (200, b"")
             slow.sendall(bytes(MIB))

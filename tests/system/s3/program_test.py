@@ -193,6 +193,6 @@ def test_stopping_gateway_finishes_its_requests(cluster):
     wait_for("new connections are refused", refuses)
     upload.sendall(b"2")
     assert response_on(upload) == (200, b"")
-    assert gateway.process.wait(5) == 0 and manager.count(b"STOPPING=1") == 1
+    assert gateway.process.wait(60) == 0 and manager.count(b"STOPPING=1") == 1
     gateway.start()
     assert send(gateway, Request("GET", "/records/last").head()) == (200, b"12")

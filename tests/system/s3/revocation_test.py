@@ -4,13 +4,13 @@ import glob
 import http.client
 import os
 import socket
-import time
 
 import pytest
 
 from clusters import issue
 from gateway import ACCESS_KEY, SECRET, Gateway
 from harness import Program, wait_for
+from preloading import clock_ahead
 from raw_client import Request, connect, response_on
 
 DENIED = 403, "AccessDenied"
@@ -81,15 +81,16 @@ def test_a_revocation_ends_the_requests_of_its_key(cluster, gateway, secrets):
 
 
 @pytest.mark.parametrize("version", ["s3", "s3v4"])
-def test_only_a_download_outlasts_its_url(cluster, gateway, version):
+def test_only_a_download_outlasts_its_url(cluster, version):
     def head(method, key):
-        url = client.generate_presigned_url(method.lower() + "_object", {"Bucket": "files", "Key": key}, 5)
+        url = client.generate_presigned_url(method.lower() + "_object", {"Bucket": "files", "Key": key}, 600)
         return ("%s %s HTTP/1.1\r\nHost: 127.0.0.1:%d\r\n\r\n" % (method, url[len(gateway.url):], gateway.port)).encode()
 
+    gateway = Gateway(cluster, environment=clock_ahead())
     client = gateway.client(signature_version=version)
     download = begin_download(gateway, head("GET", "large"))
     held = [begin(gateway, head(method, "key")) for method in ("GET", "PUT", "DELETE")]
-    time.sleep(5.1)
+    clock_ahead(seconds=601)
     assert [finish(connection) for connection in held] == [DENIED] * 3
     assert download.read() == LARGE
     assert cluster.kho("get", "files", "key", "-").out == b"old"

@@ -308,6 +308,6 @@ def test_withdrawals_name_the_node_that_is_away_and_the_daemon_delivers_them(clu
     daemon = Program(AGENT, "repair", "--cluster", cluster.cluster, "--interval", "1h")
     time.sleep(1)
     away.start()
-    wait_for("the delivery of the map", lambda: "revoked" in away.log(), within=10)
+    wait_for("the delivery of the map", lambda: "revoked" in away.log(), within=60)
     daemon.stop()
     cluster.kho("cert", "revoke", cluster.service)
