@@ -8,16 +8,16 @@ core              quick  unit tests, scenarios, simulator, crash states and fuzz
 library           quick  the cores do no I/O; the installed library works
 system            quick  real processes, and the clients in all languages
 format            ci     clang-format, and the static checks of shell, Python, Go and Java
-new-code          ci     clang-tidy, strict mypy, ESLint and ansible-lint on the files that are new since 0.5.0
+features          ci     the system tests of every feature
+newcomer          ci     the quick tier and its lengthy tests, without privileges, in an awkward environment
+upgrade           ci     an upgrade from the last release, under load
+asan              ci     unit tests and fuzz replays with ASan and UBSan
+tsan              ci     the tests of threads with ThreadSanitizer
 docs              ci     the guides and the reference build into a site without a broken link
 abi               ci     the binary interface of libkho is unchanged, and no program needs too new a library
 parts             ci     libkho, the node and the tools build alone, and each program loads only its own libraries
-newcomer          ci     the quick tier and its lengthy tests, without privileges, in an awkward environment
-features          ci     the system tests of every feature
-upgrade           ci     an upgrade from the last release, under load
+new-code          ci     clang-tidy, strict mypy, ESLint and ansible-lint on the files that are new since 0.5.0
 models            ci     the exhaustive models of the protocol that take seconds
-asan              ci     unit tests and fuzz replays with ASan and UBSan
-tsan              ci     the tests of threads with ThreadSanitizer
 system-long       full   the slow system tests that need the release build
 year              full   a cluster and all jobs live through 400 days
 asan-system       full   all other system tests with ASan and UBSan
@@ -42,6 +42,10 @@ archive           full   the archive on the oldest glibc, and the playbooks on s
 nas               full   the jobs wait for a real NFS server with root_squash, and work on it
 rollout           full   the playbooks upgrade two sites of the last release'
 
+# In a whole tier, these run in this order beside the other stages, at the lowest priority. None may have a deadline on
+# the real clock, or change the release build. Those that use only one core come first, so that they do not end the run.
+BACKGROUND_STAGES='docs abi parts builds new-code models'
+
 release=$KHO_ROOT/build-release asan=$KHO_ROOT/build-asan tsan=$KHO_ROOT/build-tsan
 
 # With the threshold, ASan overwrites shadow memory instead of mapping it again, which saves 15 %.
@@ -58,6 +62,7 @@ is_quick_run() { [[ $tier = quick && -z ${KHO_NEWCOMER-} ]]; }
 # Only the full tier compiles the cores again, with mutations and with the link-time optimisation of the packages.
 build_release() {
     local quick=OFF strict=ON full=OFF
+    [ -z "${has_release-}" ] || return 0 # The stage build has passed in this run.
     ! is_quick_run || quick=ON strict=OFF
     [ "$tier" != full ] || full=ON
     build_verbosely "$release" '' -DKHO_TESTS=ON -DCMAKE_BUILD_TYPE=Release -DKHO_QUICK=$quick -DKHO_WERROR=$strict \
@@ -179,6 +184,13 @@ stage_parts() {
     build_release # It also fills the compiler cache for the partial builds.
     tests/lib/libraries "$release"
     tests/lib/parts
+}
+
+# This is no stage of a tier. It only builds ahead for upgrade, asan and tsan, which report any errors.
+stage_builds() {
+    tests/upgrade --build
+    build_asan
+    build_tsan
 }
 
 stage_newcomer() {
