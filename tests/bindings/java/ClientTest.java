@@ -95,6 +95,7 @@ final class ClientTest {
         run("a full client makes its callers wait", ClientTest::backpressure);
         run("a thread keeps no buffer after its calls", ClientTest::manyThreads);
         run("a waiting virtual thread releases its carrier", ClientTest::virtualThreads);
+        run("a virtual thread that waits for an object releases its carrier", ClientTest::virtualThreadsOnObjects);
         run("a callback may block and close", ClientTest::callbacks);
         run("closing races with calls", ClientTest::closeWhileCalling);
         run("an unreachable client finishes its calls and closes", ClientTest::garbageCollection);
@@ -187,6 +188,40 @@ final class ClientTest {
         get.get();
         for (FutureTask<Result> put : puts) {
             put.get();
+        }
+    }
+
+    private static void virtualThreadsOnObjects() throws Exception {
+        String objects = COLLECTION + ".objects";
+        byte[] data = new byte[200_000];
+        Arrays.fill(data, (byte) 7);
+        List<FutureTask<byte[]>> copies = new ArrayList<>();
+        for (int i = 0; i < Runtime.getRuntime().availableProcessors() + 4; i++) {
+            String name = "virtual/" + i;
+            copies.add(new FutureTask<>(() -> {
+                client.writeObject(objects, name, ObjectOptions.DEFAULT, stream -> stream.write(data));
+                try (var reader = client.openObject(objects, name)) {
+                    return reader.readAllBytes();
+                } finally {
+                    client.deleteObject(objects, name, ObjectOptions.DEFAULT);
+                }
+            }));
+        }
+        var stat = new FutureTask<>(() -> fails("ECANCELED", () -> client.statObject(objects, "virtual/0")));
+
+        withNodesStopped(() -> {
+            List<Thread> threads = copies.stream().map(Thread::startVirtualThread).toList();
+            eventually("more commits wait than there are carriers",
+                    () -> threads.stream().allMatch(thread -> isIn(thread, "commit")));
+
+            Thread examiner = Thread.startVirtualThread(stat);
+            eventually("the stat waits", () -> isIn(examiner, "await"));
+            examiner.interrupt();
+            eventually("an interrupt cancels the stat", stat::isDone);
+        });
+        stat.get();
+        for (FutureTask<byte[]> copy : copies) {
+            check(Arrays.equals(copy.get(), data), "the object has all its data");
         }
     }
 

@@ -4,7 +4,7 @@ import java.util.concurrent.ThreadLocalRandom;
 
 /** The deadline of a call that retries, and its random pauses, which double up to a limit. */
 final class Backoff {
-    private static final int DEADLINE_DEFAULT_MS = 10_000;
+    static final int DEADLINE_DEFAULT_MS = 10_000;
 
     private final long startNs = System.nanoTime();
     private final int deadlineMs;

@@ -13,22 +13,30 @@ import java.util.function.LongToIntFunction;
 import kho.Libkho.CObjectInfo;
 import kho.Libkho.CObjectRequest;
 
-/** Owns a struct kho_object, a buffer for its data, and a reference to its queue. It is thread-safe. */
+/**
+ * Owns a struct kho_object, a buffer for its data, and a reference to its queue. It is thread-safe.
+ * Small reads and writes stay in the buffer, because a virtual thread's call of libkho changes threads.
+ */
 final class NativeObject implements AutoCloseable {
-    static final int BUFFER_SIZE = 64 << 10;
+    private static final int BUFFER_SIZE = 64 << 10;
 
     /** A function that gives the properties of an object. */
     interface Describer {
         int describe(long object, long[] retInfo);
     }
 
-    /** It may be used only within {@link #call}. */
-    final long buffer;
-
     private final Client client;
     private final Request subject;
     private final Cleaner.Cleanable cleanable;
+    private final ObjectThreads threads;
+    private final int waitMs;
     private long handle;
+
+    private final long buffer;
+    private long bufferOffset; // where in the object a reader's buffer begins
+    private int buffered;
+    private boolean hasUploaded; // so closing may have to delete data
+    private KhoException failure; // of a write
 
     /** Opens a handle. {@code subject} has the collection and the actor. The name may be null. */
     NativeObject(Client client, NativeQueue queue, Request subject, String name, ObjectOptions options,
@@ -65,6 +73,8 @@ final class NativeObject implements AutoCloseable {
         this.buffer = allocated;
         this.client = client;
         this.subject = subject;
+        this.threads = queue.objectThreads;
+        this.waitMs = deadlineMs == NativeQueue.DEADLINE_DEFAULT ? Backoff.DEADLINE_DEFAULT_MS : deadlineMs;
         this.cleanable = Client.CLEANER.register(this, () -> {
             Libkho.kho_object_cancel(opened); // Otherwise libkho would repeat a DiscardWarning.
             queue.closeObject(opened);
@@ -85,14 +95,8 @@ final class NativeObject implements AutoCloseable {
 
     /** Passes the handle to a function, and returns its count. An interrupt cancels the handle. */
     synchronized int call(LongToIntFunction function) {
-        if (handle == 0) {
-            throw subject.error(Libkho.ECLOSED, "the object is closed");
-        }
-
-        if (Thread.currentThread().isInterrupted()) {
-            Libkho.kho_object_cancel(handle);
-        }
-        int status = function.applyAsInt(handle);
+        checkOpen();
+        int status = threads.call(() -> function.applyAsInt(handle), this::cancel, subject, waitMs);
 
         // The queue shuts down if the client becomes unreachable.
         Reference.reachabilityFence(client);
@@ -105,6 +109,66 @@ final class NativeObject implements AutoCloseable {
             throw subject.error(status, detail.isEmpty() ? null : detail);
         }
         return status;
+    }
+
+    private void checkOpen() {
+        if (handle == 0) {
+            throw subject.error(Libkho.ECLOSED, "the object is closed");
+        }
+    }
+
+    private void cancel() {
+        Libkho.kho_object_cancel(handle);
+    }
+
+    /** Copies up to {@code length} bytes of the range from {@code from} to {@code end}. Returns 0 at its end. */
+    synchronized int read(long from, long end, byte[] bytes, int offset, int length) {
+        checkOpen();
+        if (from < bufferOffset || from >= bufferOffset + buffered) {
+            buffered = 0;
+            bufferOffset = from;
+            buffered = call(object -> Libkho.kho_object_read(object, from, end, buffer, BUFFER_SIZE));
+        }
+
+        int skipped = (int) (from - bufferOffset), count = Math.min(length, buffered - skipped);
+        CMemory.view(buffer + skipped, count).get(bytes, offset, count);
+        return count;
+    }
+
+    /** Appends bytes. After a failure, the commit fails too. */
+    synchronized void write(byte[] bytes, int offset, int length) {
+        for (int done = 0; done < length; ) {
+            checkOpen();
+            if (buffered == BUFFER_SIZE || failure != null || Thread.currentThread().isInterrupted()) {
+                upload();
+            }
+            int count = Math.min(length - done, BUFFER_SIZE - buffered);
+            CMemory.view(buffer + buffered, count).put(bytes, offset + done, count);
+            buffered += count;
+            done += count;
+        }
+    }
+
+    private void upload() {
+        hasUploaded = true;
+        if (failure == null) {
+            try {
+                call(object -> Libkho.kho_object_write(object, buffer, buffered));
+                buffered = 0;
+                return;
+            } catch (KhoException e) {
+                failure = e; // libkho does not know of a call that has waited in vain for a thread.
+            }
+        }
+        throw failure;
+    }
+
+    synchronized ObjectInfo commit() {
+        checkOpen();
+        if (buffered > 0 || failure != null) {
+            upload();
+        }
+        return describe(Libkho::kho_object_commit);
     }
 
     /** Returns the properties that a function gives, or null at the end of a listing. */
@@ -134,6 +198,10 @@ final class NativeObject implements AutoCloseable {
     @Override
     public synchronized void close() {
         handle = 0;
-        cleanable.clean();
+        if (hasUploaded) {
+            ObjectThreads.cleanUp(cleanable::clean);
+        } else {
+            cleanable.clean();
+        }
     }
 }

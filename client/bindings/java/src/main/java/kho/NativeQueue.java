@@ -45,6 +45,8 @@ final class NativeQueue {
         }
     }
 
+    final ObjectThreads objectThreads = new ObjectThreads();
+
     private final long queue;
     private final AtomicInteger references = new AtomicInteger(1);
     private final AtomicLong lastId = new AtomicLong();

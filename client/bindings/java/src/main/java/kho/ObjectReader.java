@@ -58,13 +58,8 @@ public final class ObjectReader extends InputStream {
     }
 
     private int readPiece(long from, byte[] bytes, int offset, int length) throws IOException {
-        int capacity = Math.min(length, NativeObject.BUFFER_SIZE);
         try {
-            return object.call(handle -> {
-                int status = Libkho.kho_object_read(handle, from, end, object.buffer, capacity);
-                CMemory.view(object.buffer, capacity).get(bytes, offset, Math.max(status, 0));
-                return status;
-            });
+            return object.read(from, end, bytes, offset, length);
         } catch (KhoException e) {
             throw new IOException(e);
         }

@@ -56,15 +56,7 @@ public final class ObjectWriter extends OutputStream {
         }
 
         try {
-            // libkho needs native memory, so the bytes pass through the object's buffer.
-            for (int done = 0; done < length; ) {
-                int from = offset + done, count = Math.min(length - done, NativeObject.BUFFER_SIZE);
-                object.call(handle -> {
-                    CMemory.view(object.buffer, count).put(bytes, from, count);
-                    return Libkho.kho_object_write(handle, object.buffer, count);
-                });
-                done += count;
-            }
+            object.write(bytes, offset, length);
         } catch (KhoException e) {
             throw new IOException(e);
         }
@@ -95,7 +87,7 @@ public final class ObjectWriter extends OutputStream {
                 throw new KhoException(Libkho.ECANCELED, "a " + wrapper.type().getName()
                         + " around the object is still open, so nothing was stored; close it before the commit");
             }
-            ObjectInfo info = object.describe(Libkho::kho_object_commit);
+            ObjectInfo info = object.commit();
             warnOfWrite = true;
             return info;
         }
