@@ -23,6 +23,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 from types import SimpleNamespace
+from xml.etree import ElementTree
 
 import pytest
 
@@ -187,12 +188,65 @@ def test_zip_and_gzip(site):
         assert file.read() == DATA and file.seek(499) == 499 and file.read(2) == DATA[499:501]
 
 
-def test_an_open_wrapper_is_flushed_or_reported(site, caplog):
-    for wrap in io.TextIOWrapper, lambda file: io.TextIOWrapper(io.BufferedWriter(file)):
+def flushed(wrapper):
+    wrapper.flush()
+    return wrapper
+
+
+@pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")  # The wrappers' finalizers fail.
+@pytest.mark.parametrize("slip", [lambda file: None, lambda file: file.flush(), lambda file: file.close()])
+@pytest.mark.parametrize("wrap", [
+    lambda file: written(io.TextIOWrapper(file), "end"),
+    lambda file: written(flushed(written(io.TextIOWrapper(file), "start")), "end"),
+    lambda file: written(written(io.TextIOWrapper(file), "x" * 100_000), "end"),
+    lambda file: written(io.BufferedWriter(file)),
+    lambda file: written(io.TextIOWrapper(io.BufferedWriter(file)), "end")])
+def test_a_buffer_with_data_fails_the_commit(site, wrap, slip):
+    """Flushing or closing the file itself does not empty its wrapper."""
+    store(site, b"previous")
+    with pytest.raises(kho.Error, match="ECANCELED.*is still open.*close it"), create(site) as file:
+        wrapper = wrap(file)
+        slip(file)
+    assert reopen(site).read() == b"previous"
+    del wrapper
+    gc.collect()
+
+
+def test_an_emptied_buffer_commits(site):
+    for end in "flush", "detach", "close":
         with create(site) as file:
-            text = wrap(file)
-            text.write("end")
-        assert reopen(site).read() == b"end"
+            text = written(io.TextIOWrapper(file), end)
+            getattr(text, end)()
+            assert file.closed == (end == "close")
+        assert reopen(site).read() == end.encode()
+
+    with create(site) as file:
+        ElementTree.ElementTree(ElementTree.Element("a")).write(file)
+        file.writelines([b"b", b"c"])
+    assert reopen(site).read() == b"<a />bc"
+
+    with create(site) as file, io.TextIOWrapper(io.BufferedWriter(file)) as text:
+        text.write("nested")
+    assert reopen(site).read() == b"nested"
+
+
+def test_a_commit_does_not_search_the_heap(site):
+    program = """if True:
+        import io, sys, tarfile, kho
+        sys.addaudithook(lambda event, _: event.startswith("gc.") and print(event))
+        with kho.connect() as client:
+            with client.create_object("scans", "1/empty"):
+                pass
+            with client.create_object("scans", "1/text") as file:
+                text = io.TextIOWrapper(file)
+                print("text", file=text, flush=True)
+            print(client.stat_object("scans", "1/empty").size, file.info.size)"""
+    assert run(sys.executable, "-c", program, environment=site.variables).text == "0 5\n"
+
+
+def test_a_write_after_the_commit_is_reported(site, caplog):
+    with create(site) as file:
+        file.write(b"all")
     with pytest.raises(ValueError):
         file.write(b"late")
     assert caplog.text.count("after its commit") == 1
@@ -320,7 +374,7 @@ def test_hanging_calls_hold_up_neither_the_loop_nor_other_timeouts(site):
             await asyncio.get_running_loop().getaddrinfo("127.0.0.1", 80)
             calls = [call("scans", "2/a", timeout=0.05)
                      for call in (client.stat_object, client.open_object, client.delete_object)]
-            calls += hasty.write(b"x"), anext(await client.list_objects("scans", timeout=0.05))
+            calls += hasty.write(b"x"), anext(client.list_objects("scans", timeout=0.05))
             assert [error.name for error in await asyncio.gather(*calls, return_exceptions=True)] == ["EDEADLINE"] * 5
             assert threading.active_count() < 100 and not hanging.done()
         assert await hanging == [None] * 200
@@ -509,7 +563,7 @@ def test_an_asyncio_listing_continues_after_an_error(site, trips, monkeypatch):
         return real_list_next(handle)
 
     async def main(client):
-        listing, listed = await client.list_objects("scans", group="3"), []
+        listing, listed = client.list_objects("scans", group="3"), []
         with pytest.raises(kho.Error, match="EDEADLINE"):
             async for info in listing:
                 listed.append(info.name)

@@ -94,7 +94,7 @@ async def run_async(client, feature, collection, count, size):
                 if page.caught_up:
                     return seen
     if feature == "object-list":
-        return sum([1 async for _ in await client.list_objects(collection)])
+        return sum([1 async for _ in client.list_objects(collection)])
     if feature in ("object-read", "object-get"):
         for name, _ in objects(feature, count, values):
             async with await client.open_object(collection, name) as file:

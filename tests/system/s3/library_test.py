@@ -337,7 +337,7 @@ def test_asyncio_has_the_same_calls(site):
                 async with await client.create_object("scans", "10/a") as endless, asyncio.timeout(0.01):
                     while True:
                         await endless.write(DATA)
-            assert [info async for info in await client.list_objects("scans", group="10")] == [file.info]
+            assert [info async for info in client.list_objects("scans", group="10")] == [file.info]
             async with await client.open_object("scans", "10/a", offset=3) as file:
                 assert await file.read() == DATA[3:]
                 await file.seek(5)

@@ -333,7 +333,7 @@ class AsyncClient:
         handle = Handle(queue, collection, name, timeout, if_etag)
         await self._threads.run(handle, handle.delete)
 
-    async def list_objects(
+    def list_objects(
         self,
         collection: str,
         *,

@@ -12,7 +12,7 @@ import os
 import sys
 import threading
 import weakref
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from typing import Any, Self
 
@@ -21,7 +21,7 @@ from ._calls import _actor, _seconds, unsigned
 from ._errors import ChangedError, DeniedError, Error
 from ._native import CData, ffi, from_c_string, library, to_c_string
 from ._types import OMITTED, ObjectInfo, Omitted, Version
-from ._wrappers import Wrappers
+from ._wrappers import Buffers, Compressors
 
 _PIECE = 1 << 20  # the most bytes per call of libkho
 _INLINE_MAX = 16 << 10  # Opening an object of this size usually fetches it.
@@ -192,18 +192,49 @@ class ObjectWriter(io.BufferedIOBase):
         self._size = 0
         self._entered = self._ended = False
         self._wrote_late = False
-        self._wrappers = Wrappers()
+        self._buffers, self._compressors = Buffers(), Compressors()
         self._warning = _DiscardWarning(handle.subject)
         weakref.finalize(self, self._warning.log)  # This also runs at exit.
 
+    # A compressor may examine its file long before it writes. isinstance() asks
+    # for the class, and tarfile for the truth value.
+    @property  # type: ignore[misc]
+    def __class__(self) -> type[Self]:
+        self._compressors.note(sys._getframe().f_back)
+        return type(self)
+
+    def __bool__(self) -> bool:
+        self._compressors.note(sys._getframe().f_back)
+        return True
+
+    @property
+    def closed(self) -> bool:
+        closed = super().closed
+        if self._buffers.exist and not closed:
+            self._buffers.note_closed(sys._getframe().f_back)
+        return closed
+
     def writable(self) -> bool:
         _check_open(self)
-        self._wrappers.may_hide = True  # The wrappers of io ask this.
+        self._buffers.note_writable(sys._getframe().f_back)
         return True
+
+    def seekable(self) -> bool:
+        self._buffers.note_position(sys._getframe().f_back)
+        return False
 
     def tell(self) -> int:
         _check_open(self)
+        self._buffers.note_position(sys._getframe().f_back)
         return self._size
+
+    def flush(self) -> None:
+        super().flush()
+        self._buffers.note_flush(sys._getframe().f_back)
+
+    def writelines(self, lines: Iterable[Any]) -> None:
+        for line in lines:  # The inherited method would pass for a buffer.
+            self.write(line)
 
     def write(self, data: Any) -> int:
         """Append bytes. After any exception, the commit fails too."""
@@ -216,7 +247,7 @@ class ObjectWriter(io.BufferedIOBase):
                     "its commit, and lacks that data; close any wrapper first",
                     extra={"kho_event": "object_discarded", "kho_node": ""},
                 )
-            self._wrappers.note(sys._getframe().f_back)
+            self._compressors.note(sys._getframe().f_back)
             return self._write_pieces(data)
 
     def _write_pieces(self, data: Any) -> int:
@@ -237,20 +268,20 @@ class ObjectWriter(io.BufferedIOBase):
     def commit(self) -> ObjectInfo:
         """Create or replace the object atomically, and close this file.
 
-        First close any wrapper that writes its end on closing, such as gzip.
-        An open io.TextIOWrapper or io.BufferedWriter is flushed.
+        First close any wrapper around this file, such as gzip's. For an
+        io.TextIOWrapper directly around it, flush() or detach() suffices.
 
         Raises:
             ChangedError: The condition is false. It has no version.
             Error: After EINDOUBT, the object may have been stored. There is
                 no token, so examine the object or write it again. ECANCELED
-                means that nothing was stored, because a wrapper from gzip,
-                bz2, lzma, zipfile or tarfile is still open.
+                means that nothing was stored, because a wrapper from io, gzip,
+                bz2, lzma, zstd, zipfile or tarfile is still open.
         """
         try:
-            if not self.closed:
-                self._wrappers.may_hide |= self._size == 0
-                self._wrappers.finish(self)
+            if not self._ended:
+                self._compressors.require_closed(self._size)
+                self._buffers.require_empty()
             self.info = self._handle.describe(library().kho_object_commit)
         finally:
             self.abort()
@@ -269,6 +300,7 @@ class ObjectWriter(io.BufferedIOBase):
 
     def close(self) -> None:
         """Close this file. If no commit can follow, raise ECANCELED."""
+        self._buffers.note_flush(sys._getframe().f_back)
         super().close()
         if not (self._entered or self._ended):
             self._warning.log()  # A wrapper's finalizer hides the exception.

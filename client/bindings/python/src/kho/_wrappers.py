@@ -1,78 +1,102 @@
 """Keeps the files that wrap an object's writer from cutting the object short.
 
-A buffer only needs a flush. A compressor or an archive writes its end when it
-is closed, so an open one makes the commit fail. Only the standard library's
-wrappers count, because a program's own may commit in its close().
+A buffer holds data until it is flushed, and a compressor or an archive writes
+its end when it is closed. A file has no reference to its wrappers, so it learns
+of them from their calls, and its commit fails while one of them owes it data.
+Only the standard library's wrappers count, because a program's own may commit
+in its close().
 """
 
-import gc
-import io
+import opcode
 import weakref
-from collections.abc import Iterator
 from types import FrameType
 
 from . import _native as native
 from ._errors import Error
 
 _MODULES = {"bz2", "compression", "gzip", "lzma", "tarfile", "zipfile"}
+_LOAD_ATTR = opcode.opmap["LOAD_ATTR"]
 
 
 def _writes_an_end(module: object) -> bool:
     return str(module).partition(".")[0] in _MODULES
 
 
-def _require_closed(wrapper: object) -> None:
-    kind = type(wrapper)
-    if not any(_writes_an_end(base.__module__) for base in kind.__mro__):
-        return
-    # A ZipFile has no attribute `closed`, but drops its file.
-    if not getattr(wrapper, "closed", getattr(wrapper, "fp", None) is None):
-        raise Error(
-            native.ECANCELED,
-            f"a {kind.__module__}.{kind.__name__} around the object is still "
-            "open, so nothing was stored; close it before the commit",
-        )
+def _still_open(wrapper: str) -> Error:
+    return Error(
+        native.ECANCELED,
+        f"a {wrapper} around the object is still open, so nothing was stored; "
+        "close it before the commit",
+    )
 
 
-def _holders(file: object) -> Iterator[object]:
-    """Search the program's memory for the objects that refer to a file."""
-    referrers = gc.get_referrers(file)
-    yield from referrers
-    if attributes := [one for one in referrers if type(one) is dict]:
-        yield from gc.get_referrers(*attributes)
+class Compressors:
+    """The compressors and archives around one file, which are written in Python."""
+
+    def __init__(self) -> None:
+        self._seen: weakref.WeakSet[object] = weakref.WeakSet()
+        self._opening: object = None  # the module of a function such as open()
+
+    def note(self, caller: FrameType | None) -> None:
+        """Remember the wrapper, if any, that has examined or written the file."""
+        if caller and _writes_an_end(module := caller.f_globals.get("__name__")):
+            if (wrapper := caller.f_locals.get("self")) is not None:
+                self._seen.add(wrapper)
+            else:
+                self._opening = module
+
+    def require_closed(self, size: int) -> None:
+        """Raise ECANCELED if the file, of `size` bytes, would lack its end."""
+        for wrapper in self._seen:
+            # A ZipFile has no attribute `closed`, but drops its file.
+            if not getattr(wrapper, "closed", getattr(wrapper, "fp", None) is None):
+                kind = type(wrapper)
+                raise _still_open(f"{kind.__module__}.{kind.__name__}")
+
+        # A tar stream shows itself only once it has a whole block to write.
+        if self._opening and size == 0:
+            raise _still_open(f"stream of {self._opening}")
 
 
-def _finish_holders(file: object) -> None:
-    """Flush the buffers around a file, outermost first."""
-    for holder in _holders(file):
-        _require_closed(holder)
-        if issubclass(type(holder), io.BufferedWriter):
-            _finish_holders(holder)
-        if issubclass(type(holder), (io.BufferedWriter, io.TextIOWrapper)):
-            getattr(holder, "flush")()
+def _call_of(caller: FrameType | None) -> object:
+    return (caller.f_code, caller.f_lasti) if caller else ()
 
 
-class Wrappers:
-    """The wrappers of one file.
+class Buffers:
+    """The io.TextIOWrapper and io.BufferedWriter around one file.
 
-    Attributes:
-        may_hide: Whether the file may have a wrapper that note() has not seen.
-            Only the garbage collector can find that, which is slow.
+    They are written in C, so the caller of the file's methods is the program's
+    call of the wrapper. The questions within one such call reveal them:
+
+    - Their constructors ask writable(), and then seekable() or tell().
+    - They read the file's attribute `closed` before they accept any data.
+    - When they are emptied, that is followed by the file's flush() or close().
+
+    It would be simpler to require that they are closed, but pandas and
+    ElementTree only flush and detach theirs.
     """
 
     def __init__(self) -> None:
-        self.may_hide = False
-        self._seen: weakref.WeakSet[object] = weakref.WeakSet()
+        self.exist = False
+        self._asked_writable: object = None
+        self._filled_by: object = None  # the call that may have left them data
 
-    def note(self, caller: FrameType | None) -> None:
-        """Remember the wrapper, if any, whose method has called write()."""
-        if caller and _writes_an_end(caller.f_globals.get("__name__")):
-            if (wrapper := caller.f_locals.get("self")) is not None:
-                self._seen.add(wrapper)
+    def note_writable(self, caller: FrameType | None) -> None:
+        self._asked_writable = _call_of(caller)
 
-    def finish(self, file: object) -> None:
-        """Flush the buffers. Raise ECANCELED if the file would lack its end."""
-        for wrapper in self._seen:
-            _require_closed(wrapper)
-        if self.may_hide:
-            _finish_holders(file)
+    def note_position(self, caller: FrameType | None) -> None:
+        self.exist |= self._asked_writable == _call_of(caller)
+
+    def note_closed(self, caller: FrameType | None) -> None:
+        # The program's own look at the attribute says nothing about a wrapper.
+        if not caller or caller.f_code.co_code[caller.f_lasti] != _LOAD_ATTR:
+            self._filled_by = _call_of(caller)
+
+    def note_flush(self, caller: FrameType | None) -> None:
+        if self._filled_by == _call_of(caller):
+            self._filled_by = None
+
+    def require_empty(self) -> None:
+        """Raise ECANCELED if a buffer may hold data."""
+        if self._filled_by is not None:
+            raise _still_open("TextIOWrapper or BufferedWriter")
