@@ -9,7 +9,7 @@
  * record's replicas (2 of 3 by default). Every read that begins later returns that write or a newer
  * one. No option weakens this. It assumes that disks keep what they have synced
  * (node/doc/limits.md), and that keys do not collide (KHO_ECOLLISION). GLOSSARY.md defines the
- * terms, and INVARIANTS.md the rules R1 to R18.
+ * terms, and INVARIANTS.md the rules R1 to R19.
  *
  * A client (struct kho) is asynchronous and runs on the caller's libuv loop. All calls must be made
  * on the loop's thread, and all callbacks run there. No call blocks.

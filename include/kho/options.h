@@ -72,8 +72,11 @@
  * relay ("on", "off", or the absolute path of kho-relay; default "off")
  *     For services with many worker processes. A completion queue or a blocking client then sends
  *     its calls to the *host relay*, a process that runs one client for all such workers that have
- *     the same user id, release, certificate and other options. The first worker starts the relay,
- *     which exits 10 s after the last has closed. If it cannot start, calls fail with the cause.
+ *     the same user id, cgroup, priority, CPU set, resource limits, release, certificate and other
+ *     options. The first worker starts the relay, which exits 10 s after the last has closed. A
+ *     worker runs its own client if no relay works. It also does so if it has a limit on address
+ *     space or data, a hard limit on CPU time, a hard limit below 256 open files, or a limit on
+ *     the file size below about 20 MiB, because one relay does the work of all workers.
  *     "on" runs kho/kho-relay in the directory of libkho.so, or, with the static library, in the
  *     directory for which that was configured. kho_open and a client with bulk_rate never use a
  *     relay. queue.h lists what differs with one.

@@ -45,17 +45,22 @@
  * The host relay. With the option relay, the client runs in another process, and serves other
  * queues too. The guarantees stay the same, with these differences:
  * - inflight_bytes_max is at most 4 MiB, so that one queue cannot crowd out the others.
- * - A get waits while the queue's earlier gets are expected to return 64 MiB or more. The relay
- *   judges that by the values that the queue has read last, and at first expects 1 MiB each.
+ * - A batch with more than 32 MiB of values runs in parts, one after another, and later writes wait
+ *   for its last part. A get waits while the queue's earlier gets may return 64 MiB. If a value is
+ *   much longer than those that the queue has read last, the nodes may have to send it twice.
  * - The counters and the events are those of the shared client.
  * - A flush also waits for the other queues' earlier writes, and can fail because of them.
  * - Closing does not wait for lagging replicas, because the relay goes on sending to them.
- * - If the relay is stopped, a request ends about 100 ms after its deadline or its cancellation.
+ * - If the relay is late, a request ends about 100 ms after its deadline or its cancellation.
  * - If the relay dies, a write that it has proposed ends in doubt, with its token. Other requests
  *   are repeated in a new relay, except for these, which fail with KHO_EUNAVAILABLE: an erasure,
  *   the creation of a collection, a write that a later one has passed, and the first flush that
  *   covers earlier writes. A feed continues, but all further pages of a scan fail with -ESTALE.
- *   A request is repeated at most three times, because it may be the cause of the deaths. */
+ * - If no relay works, the queue falls back to a client of its own until it closes, and reports the
+ *   event relay_not_shared. It waits for a new relay for a quarter of a request's time, but at least
+ *   250 ms and at most 4 s. It leaves a relay that then does not run for a further second, once the
+ *   deadlines of its erasures have passed. It also falls back if a request has outlived four
+ *   relays. The requests in flight fare as after a death (R19). */
 #ifndef KHO_QUEUE_H
 #define KHO_QUEUE_H
 
