@@ -57,8 +57,8 @@
  *   the creation of a collection, a write that a later one has passed, and the first flush that
  *   covers earlier writes. A feed continues, but all further pages of a scan fail with -ESTALE.
  * - If no relay works, the queue falls back to a client of its own until it closes, and reports the
- *   event relay_not_shared. It waits for a new relay for a quarter of a request's time, but at least
- *   250 ms and at most 4 s. It leaves a relay that then does not run for a further second, once the
+ *   event relay_not_shared. It waits for a new relay for a quarter of a request's time, between
+ *   250 ms and 4 s. It leaves a relay that then does not run for a further second, once the
  *   deadlines of its erasures have passed. It also falls back if a request has outlived four
  *   relays. The requests in flight fare as after a death (R19). */
 #ifndef KHO_QUEUE_H
