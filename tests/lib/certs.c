@@ -61,8 +61,12 @@ static void set_identity(X509 *certificate)
     uint32_t id = kho_load32(fingerprint);
     snprintf(name, sizeof name, "test %08x", id);
     KHO_ASSERT(ASN1_INTEGER_set_uint64(X509_get_serialNumber(certificate), id) == 1);
-    KHO_ASSERT(X509_NAME_add_entry_by_txt(X509_get_subject_name(certificate), "CN", MBSTRING_ASC,
-                                          (const unsigned char *)name, -1, -1, 0) == 1);
+
+    X509_NAME *subject = X509_NAME_new();
+    KHO_ASSERT(X509_NAME_add_entry_by_txt(subject, "CN", MBSTRING_ASC, (const unsigned char *)name,
+                                          -1, -1, 0) == 1);
+    KHO_ASSERT(X509_set_subject_name(certificate, subject) == 1);
+    X509_NAME_free(subject);
 }
 
 struct test_cert test_cert_make(const struct test_cert_spec *spec)

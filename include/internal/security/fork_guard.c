@@ -85,6 +85,15 @@ bool fork_guard_has_stopped_others(void)
     return holds_final;
 }
 
+#if OPENSSL_VERSION_MAJOR >= 4
+/* OpenSSL 4 frees its state only in its destructor, and only after a call of OPENSSL_cleanup(). It
+ * does not tell us of that call, so the threads always stop. This destructor runs before those of
+ * our libraries. Its priority puts it after the others of a program that has linked libkho.a. */
+__attribute__((destructor(101))) static void guard_against_exit(void)
+{
+    before_cleanup();
+}
+#else
 /* The first use of OpenSSL in a process decides whether exit() frees its state. This function runs
  * before main(), so it is normally that first use. A program can still call OPENSSL_cleanup(), or
  * load libkho with dlopen() after it has used OpenSSL. */
@@ -93,3 +102,4 @@ __attribute__((constructor)) static void guard_against_exit(void)
     (void)OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, NULL);
     (void)OPENSSL_atexit(before_cleanup);
 }
+#endif

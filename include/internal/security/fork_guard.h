@@ -5,9 +5,10 @@
  * functions. They may be nested, and any number of threads may be between them at once. The code
  * between them must not call the program's callbacks, which may fork.
  *
- * Our threads may also outlive main(). Loading this module therefore tells OpenSSL not to free its
- * state at exit. If OpenSSL does so nevertheless, it first waits like fork(), and
- * fork_guard_enter() never returns in other threads afterwards. */
+ * Our threads may also outlive main(). Loading this module therefore tells OpenSSL 3 not to free
+ * its state at exit. If OpenSSL does so nevertheless, it first waits like fork(), and
+ * fork_guard_enter() never returns in other threads afterwards. With OpenSSL 4, that happens at
+ * every exit, after the program's own handlers and destructors. */
 #ifndef KHO_INTERNAL_SECURITY_FORK_GUARD_H
 #define KHO_INTERNAL_SECURITY_FORK_GUARD_H
 

@@ -22,7 +22,7 @@ static void pause_us(long us)
 }
 
 /* Runs after any clean-up of OpenSSL, and gives the client's thread the time to crash. */
-static void at_end(void)
+static void at_end(int, void *)
 {
     pause_us(30000);
     puts(OPENSSL_init_crypto(0, NULL) == 1 ? "usable" : "freed");
@@ -30,12 +30,22 @@ static void at_end(void)
         FUNCTION(library, kho_queue_destroy)(queue);
 }
 
+/* OpenSSL 4 cleans up in its destructor. Only a handler that a destructor registers runs later. */
+__attribute__((destructor)) static void register_at_end(void)
+{
+    if (on_exit(at_end, NULL) != 0)
+        abort();
+}
+
 int main(int argc, char **argv)
 {
     unsigned char digest[EVP_MAX_MD_SIZE];
-    if (argc != 3 || atexit(at_end) != 0 ||
-        EVP_Digest("", 0, digest, NULL, EVP_sha256(), NULL) != 1)
+    if (argc != 3 || EVP_Digest("", 0, digest, NULL, EVP_sha256(), NULL) != 1)
         return 2;
+
+    /* OpenSSL 3 now intends to clean up, unless libkho was there first. OpenSSL 4 must be told. */
+    if (OPENSSL_VERSION_MAJOR >= 4 && dlopen(argv[1], RTLD_NOW | RTLD_NOLOAD) == NULL)
+        OPENSSL_cleanup();
     library = dlopen(argv[1], RTLD_NOW);
     if (library == NULL)
         return 2;

@@ -4,6 +4,8 @@
  * is for people: kho takes the principal only from the URI. */
 #include "client/tools/ops/pki/x509.h"
 
+#include <stdio.h>
+
 #include <openssl/x509v3.h>
 
 /* A certificate is backdated by a tenth of its lifetime, up to this limit, so that a machine whose
@@ -38,8 +40,13 @@ static bool set_basics(X509 *certificate, EVP_PKEY *key, uint64_t now_s, uint32_
 
 static bool add_to_subject(X509 *certificate, int nid, const char *text)
 {
-    return X509_NAME_add_entry_by_NID(X509_get_subject_name(certificate), nid, MBSTRING_ASC,
-                                      (const unsigned char *)text, -1, -1, 0) == 1;
+    X509_NAME *subject = X509_NAME_dup(X509_get_subject_name(certificate));
+    bool done = subject != NULL &&
+                X509_NAME_add_entry_by_NID(subject, nid, MBSTRING_ASC, (const unsigned char *)text,
+                                           -1, -1, 0) == 1 &&
+                X509_set_subject_name(certificate, subject) == 1;
+    X509_NAME_free(subject);
+    return done;
 }
 
 /* Adds the X.509 extension `nid` to a certificate. `value` has the syntax of x509v3_config(5). */
@@ -114,7 +121,16 @@ X509 *x509_make_certificate(const struct issuer *issuer, const struct certificat
 
 bool x509_root_domain(const X509 *root, char ret_domain[CERTIFICATE_DOMAIN_MAX + 1])
 {
-    int len = X509_NAME_get_text_by_NID(X509_get_subject_name(root), NID_organizationName,
-                                        ret_domain, CERTIFICATE_DOMAIN_MAX + 1);
-    return len > 0 && certificate_domain_valid(ret_domain, (size_t)len);
+    const X509_NAME *subject = X509_get_subject_name(root);
+    int index = X509_NAME_get_index_by_NID(subject, NID_organizationName, -1);
+    if (index < 0)
+        return false;
+
+    const ASN1_STRING *name = X509_NAME_ENTRY_get_data(X509_NAME_get_entry(subject, index));
+    const char *text = (const char *)ASN1_STRING_get0_data(name);
+    int len = ASN1_STRING_length(name);
+    if (!certificate_domain_valid(text, (size_t)len))
+        return false;
+    snprintf(ret_domain, CERTIFICATE_DOMAIN_MAX + 1, "%.*s", len, text);
+    return true;
 }
