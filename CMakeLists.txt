@@ -2,6 +2,7 @@
 #
 #   cmake -S . -B build && cmake --build build -j2
 #
+# Unless CC or CMAKE_C_COMPILER names a compiler, node/dist/find-compiler chooses it.
 # Programs are written to build/bin, and libraries to build/lib. Options:
 #   KHO_NODE      OFF leaves out kho-node and kho-bench
 #   KHO_TOOLS     OFF leaves out kho, kho-agent, kho-s3 and kho-bench. If both are OFF, only libkho is
@@ -18,9 +19,32 @@
 # A project that includes this one (FetchContent or add_subdirectory) gets the targets kho::kho and
 # kho::kho_static, and keeps its own settings. KHO_NODE and KHO_TOOLS are then OFF by default.
 
-# The packages and bench/quickstart build with the tools of Debian 12, which sets this minimum.
-cmake_minimum_required(VERSION 3.25...4.4)
+# cmake_minimum_required() would not name the remedy.
+if(CMAKE_VERSION VERSION_LESS 4.4)
+  message(FATAL_ERROR "kho needs CMake 4.4 or later, but this is ${CMAKE_VERSION}. These commands fetch it:\n"
+    "  \"${CMAKE_CURRENT_LIST_DIR}/tests/lib/install-deps\" --library\n"
+    "  export PATH=\"${CMAKE_CURRENT_LIST_DIR}/build-tools/bin:$PATH\"\n"
+    "For a project that includes kho, install your own, for example with 'pipx install cmake'.")
+endif()
+cmake_minimum_required(VERSION 4.4)
+
+# The default compiler of most systems is too old. Refusing before project() keeps it out of the cache.
+set(KHO_COMPILER_REMEDY "On Debian, 'apt install clang-22' or kho's tests/lib/install-deps installs one.")
+if(NOT CMAKE_C_COMPILER AND NOT DEFINED ENV{CC} AND NOT CMAKE_TOOLCHAIN_FILE AND NOT DEFINED ENV{CMAKE_TOOLCHAIN_FILE})
+  execute_process(COMMAND ${CMAKE_CURRENT_LIST_DIR}/node/dist/find-compiler OUTPUT_VARIABLE KHO_COMPILER
+    OUTPUT_STRIP_TRAILING_WHITESPACE)
+  if(NOT KHO_COMPILER)
+    message(FATAL_ERROR "kho needs GCC 16 or clang 22, but PATH has neither. ${KHO_COMPILER_REMEDY}")
+  endif()
+  set(CMAKE_C_COMPILER ${KHO_COMPILER} CACHE FILEPATH "C compiler")
+endif()
 project(kho VERSION 0.7.0 LANGUAGES C DESCRIPTION "Replicated record storage of a data centre")
+if(NOT (CMAKE_C_COMPILER_ID STREQUAL GNU AND CMAKE_C_COMPILER_VERSION VERSION_GREATER_EQUAL 16)
+    AND NOT (CMAKE_C_COMPILER_ID STREQUAL Clang AND CMAKE_C_COMPILER_VERSION VERSION_GREATER_EQUAL 22))
+  message(FATAL_ERROR "kho needs GCC 16 or clang 22, but this build uses ${CMAKE_C_COMPILER}, which is "
+    "${CMAKE_C_COMPILER_ID} ${CMAKE_C_COMPILER_VERSION}. ${KHO_COMPILER_REMEDY} Then delete ${CMAKE_BINARY_DIR}/CMakeCache.txt, "
+    "and configure again with that compiler, as in 'CC=clang-22 cmake ...'.")
+endif()
 
 option(KHO_NODE "Build kho-node and kho-bench" ${PROJECT_IS_TOP_LEVEL})
 option(KHO_TOOLS "Build kho, kho-agent, kho-s3 and kho-bench" ${PROJECT_IS_TOP_LEVEL})
@@ -189,6 +213,10 @@ endfunction()
 set(KHO_WITH_LTO OFF)
 if(KHO_LTO AND CMAKE_BUILD_TYPE STREQUAL "Release" AND NOT KHO_SANITIZE AND NOT KHO_COVERAGE)
   check_ipo_supported(RESULT KHO_WITH_LTO OUTPUT KHO_LTO_ERROR LANGUAGES C)
+  if(NOT KHO_WITH_LTO)
+    message(FATAL_ERROR "KHO_LTO is ON, but link-time optimisation does not work. Install llvm-22 for clang 22, and "
+      "configure again with --fresh, or set KHO_LTO=OFF.\n${KHO_LTO_ERROR}")
+  endif()
 endif()
 
 add_subdirectory(include)

@@ -56,33 +56,13 @@ jobs:
           apt-get install -y --no-install-recommends bzip2 ca-certificates git
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           echo "127.0.0.1 localhost $(hostname)" > /etc/hosts # as on a Debian server
-          echo 28 > /proc/sys/vm/mmap_rnd_bits # for the sanitizers of clang 14
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0 # tests/upgrade and tests/lib/new-code need the history
-      - uses: mamba-org/setup-micromamba@v2 # for MinIO and its client, which Debian lacks
-        with:
-          init-shell: none
-      - name: Install Python and Node.js
-        run: |
-          python=$(cat .python-version)
-          micromamba create --yes --prefix /opt/python --channel conda-forge "python=$python"
-          micromamba create --yes --prefix /opt/node --channel conda-forge nodejs=26
-          ln -s "/opt/python/bin/python$python" /opt/node/bin/node /opt/node/bin/npm /usr/local/bin
-      - uses: actions/setup-go@v6
-        with:
-          go-version-file: client/bindings/go/go.mod
-          cache: false
-      - uses: actions/setup-java@v5
-        with:
-          distribution: temurin
-          java-version: 25
-      - name: Install Maven
-        run: |
-          apt-get install -y --no-install-recommends maven # It is too old, but can fetch its successor.
-          cd /opt
-          mvn --batch-mode dependency:unpack -Dartifact=org.apache.maven:apache-maven:3.10.3:tar.gz:bin -DoutputDirectory=/opt
-          echo /opt/apache-maven-3.10.3/bin >> "$GITHUB_PATH"
+      - uses: ./.github/actions/toolchains
+      - name: Install GCC 16 # The other jobs use Debian's clang 22, as the packages do.
+        if: matrix.name == 'changes' || matrix.name == 'analysis'
+        run: .github/install-gcc
       - uses: actions/cache@v4
         with:
           path: /var/cache/ccache
@@ -96,7 +76,7 @@ jobs:
           name: logs-${{ matrix.name }}
           path: build-logs
 
-  # These containers have the vendors' libraries and tools, but the kernel of the runner.
+  # These containers have the vendors' libraries and most of their tools, but the kernel of the runner.
   readme:
     name: README on ${{ matrix.image }}
     strategy:
@@ -113,9 +93,17 @@ jobs:
         shell: bash
     steps:
       - uses: actions/checkout@v4
-      - name: Install the packages with apt
+      - name: Prepare Ubuntu
+        if: startsWith(matrix.image, 'ubuntu')
+        run: apt-get update && apt-get install -y --no-install-recommends bzip2 ca-certificates libc6-dev
+      - uses: mamba-org/setup-micromamba@v2
+        if: startsWith(matrix.image, 'ubuntu')
+        with:
+          init-shell: none
+      - name: Install GCC 16, and the packages with apt
         if: startsWith(matrix.image, 'ubuntu')
         run: |
+          .github/install-gcc
           tests/lib/install-deps --tests
           tests/lib/install-deps --quickstart
       - name: Install the packages with dnf
@@ -134,6 +122,7 @@ jobs:
         run: |
           useradd --create-home tester
           cp -r . /home/tester/kho
+          rm -rf /home/tester/kho/build-tools # The user fetches CMake and Python without root.
           chown -R tester: /home/tester/kho
       - name: Run the quickstart
         run: runuser --login tester --command 'cd kho && bench/quickstart'

@@ -46,27 +46,10 @@ jobs:
           apt-get install -y --no-install-recommends bzip2 ca-certificates git
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           echo "127.0.0.1 localhost $(hostname)" > /etc/hosts # as on a Debian server
-          echo 28 > /proc/sys/vm/mmap_rnd_bits # for the sanitizers of clang 14
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0 # tests/upgrade and tests/lib/new-code need the history
-      - uses: mamba-org/setup-micromamba@v2 # for MinIO and its client, which Debian lacks
-        with:
-          init-shell: none
-      - name: Install Python and Node.js
-        run: |
-          python=$(cat .python-version)
-          micromamba create --yes --prefix /opt/python --channel conda-forge "python=$python"
-          micromamba create --yes --prefix /opt/node --channel conda-forge nodejs=26
-          ln -s "/opt/python/bin/python$python" /opt/node/bin/node /opt/node/bin/npm /usr/local/bin
-      - uses: actions/setup-go@v6
-        with:
-          go-version-file: client/bindings/go/go.mod
-          cache: false
-      - uses: actions/setup-java@v5
-        with:
-          distribution: temurin
-          java-version: 25
+      - uses: ./.github/actions/toolchains
       - uses: actions/cache@v4
         with:
           path: /var/cache/ccache

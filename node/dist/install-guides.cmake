@@ -2,7 +2,7 @@
 # their places in the source tree, so the links work in the installation too, and no list can become stale.
 #
 # CMake runs this script during the installation. KHO_SOURCE is the source tree, and KHO_GUIDES the destination.
-cmake_policy(VERSION 3.25...4.4)
+cmake_policy(VERSION 4.4)
 cmake_path(ABSOLUTE_PATH KHO_GUIDES BASE_DIRECTORY "${CMAKE_INSTALL_PREFIX}")
 
 set(pending README.md)

@@ -14,6 +14,7 @@ from pathlib import Path
 
 import pytest
 
+from dependencies import JNA
 from harness import BIN, ROOT, path, run
 
 pytestmark = [pytest.mark.slow, pytest.mark.unsanitized, pytest.mark.timeout(600)]
@@ -59,6 +60,6 @@ def test_wheel_and_jar_work_without_libkho(bindings, clusters, settings, client_
     assert "cannot load libkho" in str(unbundled), "the ordinary libkho cannot be loaded there"
 
     Path(path("Hello.java")).write_text(JAVA, encoding="ascii")
-    java = without_libraries("java", "--enable-native-access=ALL-UNNAMED", "-cp", f"{jar}:/usr/share/java/jna.jar",
+    java = without_libraries("java", "--enable-native-access=ALL-UNNAMED", "-cp", f"{jar}:{JNA}",
                              "Hello.java", environment=environment, within=300)
     assert java.out.decode().strip() == cluster.kho("stat", "notes", "java", "--json").json()["version"]

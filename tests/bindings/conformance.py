@@ -18,8 +18,7 @@ import resource
 import signal
 import threading
 import time
-
-import pytest
+import tomllib
 
 from certs import CA, secured
 from clusters import issue
@@ -497,7 +496,6 @@ def run_case(case, nodes, data, drivers):
 def run_suite(clusters, drivers, large=True):
     """Runs the suite on a new cluster, ends the drivers, and returns a list of Failure. A driver's
     peer is the next one in `drivers`. If `large` is false, the large cases are left out."""
-    tomllib = pytest.importorskip("tomllib", reason="this Python is too old to read the suite, which requires 3.11")
     with pathlib.Path(__file__).with_suffix(".toml").open("rb") as file:
         suite = tomllib.load(file)
     data, nodes, failures = Data(suite), Nodes(clusters), []

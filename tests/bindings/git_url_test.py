@@ -19,14 +19,14 @@ VERSION = re.search(r"project\(kho VERSION (\S+)", Path(ROOT, "CMakeLists.txt").
 
 
 def snippet(word):
-    """Returns the guide's block that has this word, for the current version."""
+    """Returns the guide's block that has this word."""
     block, = [block for block in blocks(GUIDE, "Install from a git URL") if word in block]
-    return block.replace("VERSION", VERSION)
+    return block
 
 
 @pytest.fixture
 def published(sandbox):
-    """The variables with which the guides' URL leads to a tagged copy of the sources."""
+    """The variables with which the guides' URL leads to a copy of the sources, without tags."""
     repository = path("kho.git")
     for directory in "include", "client", "node/dist":
         shutil.copytree(f"{ROOT}/{directory}", f"{repository}/{directory}", symlinks=True)
@@ -37,14 +37,13 @@ def published(sandbox):
     environment = {"GIT_CONFIG_GLOBAL": "/dev/null", "GIT_ALLOW_PROTOCOL": "file:https", "GIT_CONFIG_COUNT": str(len(settings))}
     for number, (key, value) in enumerate(settings.items()):
         environment |= {f"GIT_CONFIG_KEY_{number}": key, f"GIT_CONFIG_VALUE_{number}": value}
-    run("sh", "-ec", f'cd "$0"; git init -q; git add .; git commit -qm kho; git tag v{VERSION}; '
-        f"git tag client/bindings/go/v{VERSION}", repository, environment=environment)
+    run("sh", "-ec", 'cd "$0"; git init -qb main; git add .; git commit -qm kho', repository, environment=environment)
     return environment
 
 
 def test_cmake(published):
     Path(path("CMakeLists.txt")).write_text(f"""
-        cmake_minimum_required(VERSION 3.25)
+        cmake_minimum_required(VERSION 4.4)
         project(service C)
         set(CMAKE_C_STANDARD 99)
         find_package(OpenSSL REQUIRED)

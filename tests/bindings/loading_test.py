@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from dependencies import JNA
 from harness import ROOT, path, run
 
 pytestmark = [pytest.mark.unsanitized, pytest.mark.timeout(1200)]  # A test may have to build its language.
@@ -62,7 +63,7 @@ def test_library_for_another_processor(connect):
 
 def test_system_lacks_what_the_jar_needs(bindings):
     bindings.build("java")
-    classes = f"{os.environ['KHO_BINDINGS_BUILD']}/java/classes:/usr/share/java/jna.jar:libraries.jar"
+    classes = f"{os.environ['KHO_BINDINGS_BUILD']}/java/classes:{JNA}:libraries.jar"
     directory = "kho/linux-" + os.uname().machine.replace("_", "-")
 
     for file, version, cause in NEEDS:

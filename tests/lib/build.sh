@@ -1,6 +1,9 @@
 # Shell functions for the scripts that build kho. Sourced, not run.
 # shellcheck shell=bash
 
+# shellcheck source=tests/lib/tools.sh
+. "$(dirname "${BASH_SOURCE[0]}")/tools.sh"
+
 # Build directories with the same options share ccache's objects, whatever the locale of their builds.
 # In depend mode, a miss does not run the preprocessor a second time.
 export CCACHE_NOHASHDIR=1 CCACHE_SLOPPINESS=locale CCACHE_DEPEND=1

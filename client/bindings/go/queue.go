@@ -62,9 +62,8 @@ func loadLibrary() error {
 	remedy := "KHO_LIBRARY names this file, so correct or unset that variable"
 	if path == "" {
 		path = "libkho.so.1"
-		remedy = "install or upgrade the Debian package libkho1, or run 'cmake -S . -B build && " +
-			"cmake --build build && sudo cmake --install build && sudo ldconfig' in a clone of " +
-			"kho, or set KHO_LIBRARY to the path of libkho.so.1"
+		remedy = "install or upgrade the Debian package libkho1, or install kho from source as its " +
+			"node/doc/install.md describes, or set KHO_LIBRARY to the path of libkho.so.1"
 	}
 
 	var buffer [1024]C.char

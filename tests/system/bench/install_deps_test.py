@@ -19,10 +19,11 @@ class Machine:
 
     def __init__(self, directory):
         self.directory = directory
-        for name in ("bash", "awk", "dirname", "env", "true", "pkg-config"):
+        for name in ("bash", "awk", "cat", "cmp", "cp", "dirname", "env", "ln", "mkdir", "rm", "sed", "true", "pkg-config"):
             (directory / name).symlink_to(shutil.which(name))
-        for name in ("cc", "cmake", "ninja", "cmp", "find"):
+        for name in ("cc", "ninja", "find"):
             self.add_program(name)
+        self.add_program("cmake", "echo cmake version 4.4.0")
         self.add_program("id", "echo 1000")
         for name in LIBRARIES.split():
             self.add_library(name, "99")
@@ -51,8 +52,7 @@ def machine(tmp_path):
 
 
 def test_optional_things_do_not_stop_it(machine):
-    machine.add_program("python3")
-    printed = machine.install_deps("--bindings", expect=0)
+    printed = machine.install_deps(expect=0)
     for name in ("ccache", "scdoc"):
         assert "optional program %s is missing" % name in printed
 
@@ -71,16 +71,41 @@ def test_it_names_a_toolchain_that_debian_lacks(machine, program, old, new, reas
     machine.install_deps("--java", expect=0)
 
 
-@pytest.mark.parametrize("lacking, reason", [("Python", "needs Python 3.15"), ("index", "the package index")])
-def test_the_bindings_do_without_the_virtual_environment(machine, lacking, reason):
-    machine.add_program("python3")
-    (machine.directory / "rm").symlink_to(shutil.which("rm"))
-    if lacking == "index":
-        machine.add_program("python3.15", 'case $1 in -c) echo "$0" ;; *) PATH=/usr/bin:/bin; mkdir -p "$4/bin"; '
-                                          'ln -s /bin/false "$4/bin/python" ;; esac')
-    printed = machine.install_deps("--bindings", expect=0)
-    assert reason in printed and "will use the system's Python" in printed
+def test_an_old_compiler_will_not_do(machine):
+    machine.add_program("cc", "exit 1")
+    printed = machine.install_deps(expect=1)
+    assert "required compiler GCC 16 or clang 22 is missing (Debian package clang-22)" in printed
+    machine.add_program("clang-22")
+    machine.install_deps(expect=0)
+
+
+def test_it_fetches_cmake_once_if_the_systems_is_too_old(machine):
+    machine.add_program("cmake", "echo cmake version 4.3.9")
+    machine.add_program("python3", '[ "$3" = --version ]')
+    assert "put CMake 4.4 or later into PATH" in machine.install_deps(expect=1)
+
+    machine.add_program("new-cmake", "echo cmake version 4.4.0")
+    machine.add_program("python3", 'd=tools/cmake/cmake/data/bin; [ "$3" = --version ] || { mkdir -p $d; cp new-cmake $d/cmake; }')
+    machine.install_deps(expect=0)
+    assert subprocess.check_output([machine.directory / "tools/bin/cmake"]) == b"cmake version 4.4.0\n"
+
+    machine.remove("python3")
+    machine.install_deps(expect=0)
+
+
+def test_it_leaves_no_broken_python_behind(machine):
+    machine.add_program("python3", '[ "$1" = -m ] || { mkdir -p "$3/bin"; cp cc "$3/bin/python3.15"; exit 1; }')
+    assert "or put python3.15 into PATH" in machine.install_deps("--python", expect=1)
     assert not (machine.directory / "tools/python").exists()
+
+
+def test_it_tries_the_python_packages_again_after_a_failure(machine):
+    machine.add_program("python3.15")
+    (machine.directory / "tools/python/bin").mkdir(parents=True)
+    machine.add_program("tools/python/bin/python3.15")
+    machine.add_program("tools/python/bin/python", "exit 1")
+    for _ in range(2):
+        assert "let it reach the package index" in machine.install_deps("--python", expect=1)
 
 
 def test_it_names_everything_that_is_missing_or_too_old(machine):
@@ -107,11 +132,11 @@ def test_without_apt_it_prints_the_dnf_command(machine):
 
 @pytest.mark.parametrize("option", ["--tests", "--quickstart", "--trial"])
 def test_the_dnf_command_covers_the_commands_of_the_readme(machine, option):
-    for name in ("pkg-config", "cmake", "ninja", "cmp", "find"):
+    for name in ("pkg-config", "cc", "cmake", "ninja", "cmp", "find"):
         machine.remove(name)
     printed = machine.install_deps(option, expect=1)
     names = " ".join(re.findall(r"dnf install (?:--\S+)?([^#\n]*)", printed)).split()
-    assert len(names) == printed.count(" is missing")
+    assert len(names) == printed.count(" is missing") + 1, "build-essential stands for gcc and make"
 
 
 def test_cmake_requires_the_same_minimum_of_every_library(machine):
@@ -139,23 +164,38 @@ def test_without_root_it_probes(machine, sudo):
     if sudo == "refuses":
         machine.add_program("sudo", "exit 1")
     machine.install_deps(expect=0)
-    machine.remove("cmake")
+    machine.remove("ninja")
     assert "needs root or sudo" in machine.install_deps(expect=1)
 
 
 def test_it_updates_empty_lists_and_installs_what_the_distribution_has(machine):
-    machine.remove("cmake")
+    machine.remove("ninja")
     machine.add_program("sudo", 'case $1 in tee) awk 1 ;; chmod | rm) ;; *) "$@" ;; esac')
-    machine.add_program("apt-get", 'case "$*" in *update) : >lists ;; *" install cmake") : >installed ;; esac')
-    machine.add_program("apt-cache", r"[ -e lists ] && printf 'cmake:\n  Candidate: 3\nscdoc:\n  Candidate: (none)\n'")
-    machine.add_program("dpkg-query", "[ -e installed ] && printf 'cmake=installed '")
+    machine.add_program("apt-get", 'case "$*" in *update) : >lists ;; *" install ninja-build") : >installed ;; esac')
+    machine.add_program("apt-cache", r"[ -e lists ] && printf 'ninja-build:\n  Candidate: 3\nscdoc:\n  Candidate: (none)\n'")
+    machine.add_program("dpkg-query", "[ -e installed ] && printf 'ninja-build=installed '")
     assert "optional program scdoc" in machine.install_deps(expect=0)
 
 
+def test_it_finds_clang_in_the_security_updates_of_debian_12(machine):
+    machine.add_program("cc", "exit 1")
+    (machine.directory / "mktemp").symlink_to(shutil.which("mktemp"))
+    machine.add_program("sudo", 'case $1 in tee) awk 1 ;; chmod | rm) ;; *) "$@" ;; esac')
+    machine.add_program("apt-cache", r"""case "$*" in *SourceList*) printf 'clang-22:\n  Candidate: 1\n' ;; esac""")
+    machine.add_program("apt-get", """case "$*" in
+        indextargets*security) ;;
+        indextargets*) echo file:/mirror/debian/ ;;
+        *update) cp "${3#*=}" sources ;;
+        *"install clang-22") cp ninja clang-22 ;;
+    esac""")
+    machine.install_deps(expect=0)
+    assert "deb file:/mirror/debian-security bookworm-security main\n" in (machine.directory / "sources").read_text()
+
+
 def test_an_optional_package_with_a_conflict_keeps_no_other_out(machine):
-    machine.remove("cmake")
+    machine.remove("ninja")
     machine.add_program("sudo", 'case $1 in tee) awk 1 ;; chmod | rm) ;; *) "$@" ;; esac')
     machine.add_program("apt-cache", 'shift; for name; do printf "%s:\\n  Candidate: 1\\n" $name; done')
     machine.add_program("apt-get", 'case "$*" in *ccache*) exit 100 ;; *" install "*) echo "$*" >>installed ;; esac')
     machine.install_deps(expect=1)  # The imitation creates no program.
-    assert [line.split()[-1] for line in (machine.directory / "installed").read_text().splitlines()] == ["cmake", "scdoc"]
+    assert [line.split()[-1] for line in (machine.directory / "installed").read_text().splitlines()] == ["ninja-build", "scdoc"]

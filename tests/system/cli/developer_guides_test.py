@@ -43,8 +43,9 @@ def test_the_tutorial_works_from_the_start_of_the_cluster_to_its_removal():
     add_cleanup(lambda: run(KHO, "local", "down", "--dir", path("kho-local"), expect=None))
 
     steps = re.findall(r"^## (\d\. .*)", read(page), re.M)
-    build, script = "".join(block for step in steps for block in blocks(Path(ROOT, page), step)).split("\n", 1)
+    export, build, script = "".join(block for step in steps for block in blocks(Path(ROOT, page), step)).split("\n", 2)
     assert "cmake --build" in build, "the omitted line only builds"
+    script = f"{export}\n{script}"
     script = script.replace("kho status\n", "kho status || [ $? = 8 ]\n")
     script = script.replace("127.0.0.1:7701", "$(kho local status | awk '$1 == \"a\" {print $4}')")
 

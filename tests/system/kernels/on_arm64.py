@@ -43,7 +43,8 @@ def build(root):
     environment = dict(os.environ, PKG_CONFIG_SYSROOT_DIR=str(root),
                        PKG_CONFIG_LIBDIR=f"{root}/usr/lib/aarch64-linux-gnu/pkgconfig")
     subprocess.run(("cmake", "-S", ROOT, "-B", directory, "-G", "Ninja", "-DCMAKE_BUILD_TYPE=None",
-                    "-DCMAKE_SYSTEM_NAME=Linux", "-DCMAKE_C_COMPILER=aarch64-linux-gnu-gcc",
+                    "-DCMAKE_SYSTEM_NAME=Linux", "-DCMAKE_C_COMPILER=clang-22",
+                    "-DCMAKE_C_COMPILER_TARGET=aarch64-linux-gnu", "-DCMAKE_C_FLAGS=--gcc-toolchain=/usr",
                     f"-DCMAKE_SYSROOT={root}"), env=environment, check=True)
     subprocess.run(("ninja", "-C", directory, f"-j{os.cpu_count()}", "kho-node", "kho_cli"), env=environment, check=True)
     return directory + "/bin"

@@ -10,8 +10,6 @@ import struct
 import sys
 import time
 
-import pytest
-
 from harness import BIN, ROOT, add_cleanup
 
 sys.path.insert(0, os.path.join(ROOT, "client", "bindings", "python", "src"))
@@ -22,11 +20,7 @@ PART = 5 * CHUNK
 
 
 def binding():
-    """Returns the module kho. If this Python is too old for it, the caller's test or file is skipped."""
-    if sys.version_info < (3, 15):
-        pytest.skip("this Python is too old for the Python binding, which requires 3.15;"
-                    " install that, and run tests/lib/install-deps --bindings", allow_module_level=True)
-    pytest.importorskip("cffi", reason="the Python binding requires cffi; run tests/lib/install-deps --bindings")
+    """Returns the module kho, which this file has put on the path."""
     import kho
     return kho
 

@@ -256,7 +256,7 @@ def install_python(root):
                     ignore=shutil.ignore_patterns("site-packages", "node_modules"))
     (target / "bin").mkdir()
     shutil.copy(interpreter, target / "bin/python")
-    packages, = Path(TOOLS, "python/lib").glob("python*/site-packages")
+    packages = Path(TOOLS, "python/lib", interpreter.name, "site-packages")
     shutil.copytree(packages, target / "lib" / packages.parent.name / "site-packages", ignore=lambda directory, names: [
         name for name in names if Path(directory) == packages and not name.startswith(("cffi", "_cffi", "pycparser"))])
 

@@ -317,10 +317,9 @@ def library() -> Any:
             )
         else:
             remedy = (
-                "Install or upgrade the Debian package libkho1, or run 'cmake "
-                "-S . -B build && cmake --build build && sudo cmake --install "
-                "build && sudo ldconfig' in a clone of kho, or set KHO_LIBRARY "
-                "to the path of libkho.so.1"
+                "Install or upgrade the Debian package libkho1, or install kho "
+                "from source as its node/doc/install.md describes, or set "
+                "KHO_LIBRARY to the path of libkho.so.1"
             )
         raise OSError(f"cannot load libkho ({cause}). {remedy}.") from None
     return lib

@@ -175,9 +175,9 @@ final class Libkho {
             }
             throw LoadError.ofLibkho(file, false, cause, isChosen
                     ? "KHO_LIBRARY names this file, so correct or unset that variable"
-                    : "Install or upgrade the Debian package libkho1, or run 'cmake -S . -B build"
-                            + " && cmake --build build && sudo cmake --install build && sudo ldconfig'"
-                            + " in a clone of kho, or set KHO_LIBRARY to the path of libkho.so.1");
+                    : "Install or upgrade the Debian package libkho1, or install kho from source"
+                            + " as its node/doc/install.md describes,"
+                            + " or set KHO_LIBRARY to the path of libkho.so.1");
         }
     }
 
