@@ -43,7 +43,8 @@ static const struct model *const models[] = {&model_commits,
                                              &model_rollback,
                                              &model_snapshots,
                                              &model_disk_order,
-                                             &model_restarts};
+                                             &model_restarts,
+                                             &model_relay};
 
 static struct {
     const char *model, *disabled, *json;

@@ -28,5 +28,6 @@ extern const struct model model_objects;
 extern const struct model model_rollback;
 extern const struct model model_snapshots;
 extern const struct model model_restarts;
+extern const struct model model_relay;
 
 #endif
