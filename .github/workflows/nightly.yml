@@ -37,7 +37,7 @@ jobs:
           - name: virtual-machines
             stages: kernels arm64 nas
           - name: packages
-            stages: packages image archive
+            stages: packages services image archive
           - name: playbooks
             stages: deployment rollout
     runs-on: ubuntu-24.04

@@ -20,8 +20,11 @@ from harness import BIN, ROOT, path, run
 pytestmark = [pytest.mark.slow, pytest.mark.unsanitized, pytest.mark.timeout(600)]
 
 BUNDLED = ["uv", "jansson", "lz4", "xxhash"]
-PYTHON = "import kho; c = kho.connect(); c.put('notes', 'python', 'xin chào'); print(c.get('notes', 'python').decode())"
+# Both programs also fail if the bundled host relay does not start.
+PYTHON = """import kho; c = kho.connect(); c.put('notes', 'python', 'xin chào'); print(c.get('notes', 'python').decode())
+assert not c.counters().get('relay.not_shared')"""
 JAVA = """class Hello { public static void main(String[] args) { try (var c = kho.Client.open()) {
+    if (c.counters().getOrDefault("relay.not_shared", 0L) != 0) System.exit(1);
     System.out.println(c.put("notes", "java".getBytes(), "hello".getBytes()).version()); } } }"""
 
 

@@ -36,6 +36,7 @@ newest            full   the same with those of Debian testing, and with the Rus
 kernels           full   the kernels of Debian under QEMU, with XFS, ext4, failing disks and a power cut
 arm64             full   a cluster on emulated arm64, whose disks then move to x86-64
 packages          full   the packages, the wheel, the jar, and the installation guide under systemd
+services          full   two services and a nightly job use host relays under systemd
 image             full   the container image under podman, with and without its seccomp profile
 deployment        full   the Ansible playbooks, on servers with systemd and under load
 archive           full   the archive on the oldest glibc, and the playbooks on servers without apt
@@ -89,6 +90,7 @@ build_tsan() {
     local programs='kho_cli kho-node system_load system_queue example_service_uv example_service_blocking'
     programs+=' example_service_epoll conformance_driver kho-s3 unit_api_test unit_lanes_test unit_resolver_test'
     programs+=' unit_completion_queue_test unit_queue_backpressure_test unit_io_engine_test unit_tls_handshake_test'
+    programs+=' unit_queue_fallback_test'
     build_locked "$tsan" "$programs kho-agent" --preset tsan
 }
 
@@ -319,6 +321,11 @@ stage_packages() {
     tests/packages
     build_release
     KHO_BIN=$release/bin tests/system/run tests/bindings/alone_test.py --set "directory=$PWD/build-packages"
+}
+
+stage_services() {
+    build_release
+    tests/services "$release"
 }
 
 stage_nas() {

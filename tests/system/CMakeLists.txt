@@ -15,6 +15,9 @@ target_link_libraries(system_open_load PRIVATE kho_flags kho PkgConfig::UV)
 # Uses the completion queue and the blocking API while it suspends the nodes.
 add_executable(system_queue lib/queue.c)
 target_link_libraries(system_queue PRIVATE kho_flags kho_static Threads::Threads)
+# A service with worker processes, which tests/services runs under systemd.
+add_executable(system_prefork_service lib/prefork_service.c)
+target_link_libraries(system_prefork_service PRIVATE kho_flags kho)
 # Lets separate clients compete for one key with conditional writes.
 add_executable(system_contend lib/contend.c)
 target_link_libraries(system_contend PRIVATE kho_flags kho Threads::Threads)

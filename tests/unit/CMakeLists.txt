@@ -53,7 +53,7 @@ target_link_libraries(unit_backup_core_test PRIVATE kho_test_backup_sim)
 target_link_libraries(unit_hunt_test PRIVATE kho_sim_hunt)
 
 # The public API is tested as the archive that services link. api_test also makes the admin's calls.
-foreach(name completion_queue queue_backpressure)
+foreach(name completion_queue queue_backpressure queue_fallback)
   target_link_libraries(unit_${name}_test PRIVATE kho_static PkgConfig::UV Threads::Threads)
 endforeach()
 target_link_libraries(unit_api_test PRIVATE kho_admin PkgConfig::UV Threads::Threads)
@@ -67,8 +67,10 @@ set_property(TEST unit.api_test unit.completion_queue_test unit.queue_backpressu
 # The queue's tests run again with a host relay.
 foreach(name completion_queue queue_backpressure)
   kho_cpu_limited_test(unit.${name}_relayed_test unit 120 unit_${name}_test)
-  set_property(TEST unit.${name}_relayed_test APPEND PROPERTY LABELS threads realtime)
-  set_property(TEST unit.${name}_relayed_test APPEND PROPERTY ENVIRONMENT KHO_TEST_RELAY=$<TARGET_FILE:kho-relay>)
+endforeach()
+foreach(name completion_queue_relayed queue_backpressure_relayed queue_fallback)
+  set_property(TEST unit.${name}_test APPEND PROPERTY LABELS threads realtime)
+  set_property(TEST unit.${name}_test APPEND PROPERTY ENVIRONMENT KHO_TEST_RELAY=$<TARGET_FILE:kho-relay>)
 endforeach()
 
 # This test also covers the node table that the CLI prints.

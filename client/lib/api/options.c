@@ -417,6 +417,27 @@ int options_resolve(const struct kho_options *options, struct client_options *re
     return 0;
 }
 
+struct kho_options *options_copy(const struct kho_options *options)
+{
+    struct kho_options *copy = malloc(sizeof *copy);
+    if (copy == NULL)
+        return NULL;
+    *copy = *options;
+    memset((void *)copy->texts, 0, sizeof copy->texts);
+    if (options->values.certs != NULL) {
+        copy->values.certs = &copy->certs;
+        credentials_ref(copy->certs.credentials);
+    }
+
+    for (size_t i = 0; i < KHO_COUNT_OF(OPTIONS); i++) {
+        if (options->texts[i] != NULL && options_store(copy, &OPTIONS[i], options->texts[i]) != 0) {
+            kho_options_destroy(copy);
+            return NULL;
+        }
+    }
+    return copy;
+}
+
 int options_export(const struct kho_options *options, struct relay_settings *ret)
 {
     ret->len = 0;

@@ -18,6 +18,10 @@ int options_resolve(const struct kho_options *options, struct client_options *re
  * everything else. NULL is allowed. Returns 0 or the first error of kho_options_set. */
 int options_resolve_identity(const struct kho_options *options, struct client_options *ret);
 
+/* Returns a copy of valid options, which shares their loaded certificate, or NULL if memory runs
+ * out. The caller destroys it. */
+struct kho_options *options_copy(const struct kho_options *options);
+
 /* Stores the options that are set, except for `relay`, in the form in which a host relay gets them.
  * Their paths become absolute. Returns 0, -E2BIG, or -errno if the working directory is unknown. */
 int options_export(const struct kho_options *options, struct relay_settings *ret);

@@ -5,7 +5,7 @@
  * ticket to the client's thread (queue_thread.c). That thread collects all accepted tickets at
  * once, and publishes all tickets that end in one step at once. A busy queue therefore makes only a
  * few system calls per batch, and none per request. With the option relay, queue_relay.c takes the
- * place of that thread.
+ * place of that thread, until it falls back to it.
  *
  * A program usually answers a burst of completions with a burst of requests. If the first of them
  * woke the client's thread, the burst would break into many small frames and commits. After it has
@@ -192,7 +192,7 @@ static bool ticket_await(struct kho_queue *q, struct ticket *ticket, const struc
     pthread_cond_t announced;
     condition_init_monotonic(&announced);
 
-    bool attends = q->relay != NULL && ticket->state == TICKET_ACCEPTED;
+    bool attends = q->is_relayed && ticket->state == TICKET_ACCEPTED;
     ticket->waiter = &announced;
     unlock(q); /* unlike the wait below, unlock() also wakes the threads that have new work */
     if (attends)
@@ -445,8 +445,7 @@ static void submit_accept(struct kho_queue *q, struct ticket *ticket)
     q->burst_expected -= q->burst_expected > 0;
 
     /* With a relay, kho_queue_submit() itself sends the ticket. */
-    q->wake_wanted |=
-        q->relay != NULL ? ticket->tag == 0 : q->burst_expected == 0 || ticket->private;
+    q->wake_wanted |= q->is_relayed ? ticket->tag == 0 : q->burst_expected == 0 || ticket->private;
 
     /* The client starts the accepted tickets in order, so later writes of these keys may follow. */
     if (!queue_empty(&ticket->order_link)) {
@@ -492,9 +491,10 @@ int kho_queue_submit(struct kho_queue *q, const struct kho_request *request)
         ticket_destroy(q, ticket);
         lines_advance(q);
     }
+    bool is_relayed = q->is_relayed;
     unlock(q);
 
-    if (status == 0 && q->relay != NULL)
+    if (status == 0 && is_relayed)
         queue_relay_send(q);
     return status;
 }
@@ -572,6 +572,17 @@ void queue_end_burst(struct kho_queue *q)
 {
     lock(q);
     q->burst_expected = 0;
+    unlock(q);
+}
+
+void queue_end_relaying(struct kho_queue *q, uint64_t bytes_max)
+{
+    lock(q);
+    KHO_ASSERT(q->is_relayed && bytes_max >= q->bytes_max);
+    q->is_relayed = false;
+    q->burst_expected = 0;
+    q->bytes_max = bytes_max;
+    lines_advance(q);
     unlock(q);
 }
 
@@ -763,9 +774,10 @@ static int queue_start(struct kho_queue *q, const struct kho_options *options,
         q->bytes_max = resolved->inflight_bytes_max = INT64_MAX;
 
     /* A rate applies to one client, and makes calls outlast their deadlines. */
-    bool is_relayed =
+    q->is_relayed =
         resolved->relay != NULL && strcmp(resolved->relay, "off") != 0 && resolved->bulk_rate == 0;
-    return is_relayed ? queue_relay_start(q, options, resolved) : queue_thread_start(q, resolved);
+    return q->is_relayed ? queue_relay_start(q, options, resolved)
+                         : queue_thread_start(q, resolved);
 }
 
 static int queue_open(const struct kho_options *options, bool hosted, struct kho_queue **ret_queue)

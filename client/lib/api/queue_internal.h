@@ -14,6 +14,23 @@
 #include "client/lib/api/queue_ticket.h"
 #include "client/lib/base/options.h"
 
+/* A scan or a feed of the queue's own client. */
+struct open_scan {
+    struct queue link;
+    uint64_t number;
+    bool is_feed;
+    /* The one that applies is set, unless a host relay has had the scan or the feed until now. */
+    struct kho_scan *scan;
+    struct kho_feed *feed;
+    struct kho_feed_cursor cursor; /* the feed's cursor from the latest page that was delivered */
+    struct kho_feed_options options;
+    const char *actor; /* `actor_text`, or NULL */
+    char actor_text[KHO_ACTOR_MAX + 1];
+    /* 0, or why continuing would skip records: -ENOMEM if a page could not be copied, and -ESTALE
+     * after a fallback. A feed is then opened again, and a scan fails with this error. */
+    int loss;
+};
+
 /* The state that only the client's thread uses while it runs. */
 struct queue_thread {
     uv_thread_t id;
@@ -24,8 +41,9 @@ struct queue_thread {
     uv_timer_t pause_timer; /* ends the earliest pause in `paused` */
     struct kho *client;
     bool closing;
-    struct queue ended;  /* tickets that ended in this step; they are published together */
-    struct queue paused; /* writes in doubt that wait to present their token again */
+    bool has_lost_writes; /* a host relay may have left writes unfinished, which a flush must say */
+    struct queue ended;   /* tickets that ended in this step; they are published together */
+    struct queue paused;  /* writes in doubt that wait to present their token again */
     struct queue scans;
 };
 
@@ -41,17 +59,18 @@ struct kho_queue {
     struct kho_heap heap;
     unsigned forks; /* the value of os_forks() when the queue was opened */
     uint32_t deadline_ms;
-    uint64_t bytes_max;
     int wake_fd;  /* an eventfd that wakes the client's thread */
     int ready_fd; /* the eventfd of kho_queue_fd */
 
     bool hosted; /* see queue_open_hosted() */
 
-    struct queue_relay *relay; /* if this is set, the queue has no client, and `thread` is unused */
+    struct queue_relay *relay; /* NULL unless the queue was opened with the option relay */
     struct queue_thread thread;
 
     /* The lock protects the remaining members. */
     pthread_mutex_t lock;
+    bool is_relayed; /* `relay` gets the tickets, and `thread` is unused; a fallback ends that */
+    uint64_t bytes_max;
     struct ticket **buckets; /* all tickets that have a tag, as a hash table */
     unsigned bucket_bits;
     size_t ticket_count;
@@ -99,6 +118,9 @@ size_t queue_publish(struct kho_queue *q, struct queue *ended);
 struct ticket *queue_find_accepted(struct kho_queue *q, uint64_t tag);
 /* Ends the wait for a burst of requests, so that each request wakes the client's thread again. */
 void queue_end_burst(struct kho_queue *q);
+/* Clears `is_relayed`, and raises the limit of the lines to `bytes_max`. The thread must collect
+ * work next, because it was not woken for the tickets that have been accepted until now. */
+void queue_end_relaying(struct kho_queue *q, uint64_t bytes_max);
 /* Reports that the client has closed. */
 void queue_publish_closed(struct kho_queue *q);
 
@@ -110,8 +132,18 @@ int queue_open_hosted(const struct kho_options *options, struct kho_queue **ret_
 
 /* --- queue_thread.c --------------------------------------------------------------------------- */
 
-/* Opens the client and starts its thread. After an error, `q->thread` needs no cleanup. */
+extern const char queue_detail_scan_lost[];
+
+/* Opens the client and starts its thread. If the queue is hosted or has `relay`, the caller is that
+ * thread instead. After an error, `q->thread` needs no cleanup. */
 int queue_thread_start(struct kho_queue *q, const struct client_options *options);
+/* After a fallback: takes over `open`, which begins an allocation of the queue's heap, for a feed
+ * that continues at the cursor of its `first` request, or for a scan that is lost. */
+void queue_thread_adopt_scan(struct kho_queue *q, struct open_scan *open,
+                             const struct kho_request *first);
+/* After a fallback: starts the `tickets` in their order, before any newer ones, and then runs the
+ * client until it has closed. */
+void queue_thread_take_over(struct kho_queue *q, struct queue *tickets);
 /* In the client's thread: starts and cancels the tickets that are waiting for that. */
 void queue_thread_work(struct kho_queue *q);
 /* In the client's thread: closes the scans and feeds with the numbers `first` to `first + more`. */

@@ -8,7 +8,11 @@
  * late or has died, the worker revokes the write's slots, and thereby learns the truth: a record
  * with a note is in doubt, and one without will never be written. After a death, the worker starts
  * another relay, and repeats the requests that have had no effect. Feeds resume at their cursors,
- * but a scan is lost.
+ * but a scan is lost (R19).
+ *
+ * The worker falls back to a client of its own if it cannot start or join a relay, if a request is
+ * slow because the relay does not run, or if a request has outlived several relays. It leaves the
+ * relay as after a death, and the same requests are repeated.
  *
  * Take `lock` before the queue's lock. */
 #include "client/lib/api/queue_relay.h"
@@ -21,6 +25,7 @@
 #include <internal/api/event.h>
 
 #include "client/lib/api/options.h"
+#include "client/lib/api/queue_parts.h"
 #include "client/lib/host_relay/message.h"
 #include "client/lib/host_relay/uplink.h"
 #include "client/lib/io/certs.h"
@@ -29,15 +34,21 @@
 /* How long the relay may take to report a deadline or a cancellation, with its better detail. */
 #define GRACE_NS (100 * MS_NS)
 
-/* A request may itself be what kills the relay, as by exhausting its memory. */
+/* A request is *slow* after a quarter of its time, within these bounds. That leaves it enough time
+ * for a fallback. While a request is slow, the worker checks the relay at every PROBE_NS. */
+static constexpr uint64_t SLOW_MIN_NS = 100 * MS_NS;
+static constexpr uint64_t SLOW_MAX_NS = 4 * SECOND_NS;
+static constexpr uint64_t PROBE_NS = 50 * MS_NS;
+
+/* A request may itself be what kills the relay, and with it the calls of the other workers. */
 enum { REPEATS_MAX = 3 };
 
 static const char detail_late[] = "the host relay has not responded; it may be stopped or starved";
-static const char detail_lost[] = "the host relay has exited during the call";
-static const char detail_scan_lost[] = "the host relay has exited during the scan; begin a new one";
+static const char detail_lost[] = "the host relay has exited or stopped during the call";
 
 /* A scan or a feed. */
 struct relayed_scan {
+    struct open_scan own; /* for a fallback, which thus needs no memory; it must come first */
     struct queue link;
     struct kho_request first; /* its first request; the pointers lead to the members below */
     struct kho_feed_cursor cursor;
@@ -53,6 +64,7 @@ struct relayed_scan {
 
 struct queue_relay {
     struct kho_queue *queue;
+    struct kho_options *options; /* for a fallback */
     uv_thread_t thread;
 
     /* The lock protects the remaining members. Unless `connected` is set, only the queue's thread
@@ -63,6 +75,8 @@ struct queue_relay {
     bool broken;   /* the channel is unusable, and the thread must close it */
     bool attended; /* a thread is in queue_relay_attend() */
     bool closing;
+    int failure; /* if it is not 0, the thread must fall back, and `uplink.detail` says why */
+    bool has_fallen_back;
     struct queue unsent, sent, ended; /* tickets, in the order of their ids, except for `ended` */
     struct queue scans;
     uint64_t due_ns;     /* the thread looks for overdue tickets at this time */
@@ -70,6 +84,12 @@ struct queue_relay {
     uint64_t written_id; /* of the latest request that may have changed a record */
     uint64_t lost_id;    /* of the latest write that may never reach all replicas */
     uint64_t flushed_id; /* of the latest flush that has reported on the writes before it */
+
+    /* A write that has parts left to send, or NULL. No later write may pass those. */
+    const struct ticket *unfinished_write;
+    uint32_t expected_len; /* see parts_expected_len() */
+    /* The erasures to which the relay has not responded, and the latest deadline of any. */
+    uint64_t erasure_count, erasure_deadline_ns;
 };
 
 static struct ticket *ticket_of(struct queue *link)
@@ -103,11 +123,14 @@ static void notify(struct queue_relay *relay, enum worker_message_kind kind, uin
     channel_send(&relay->uplink.channel, frame);
 }
 
-static void report(struct queue_relay *relay, const char *code, const char *message)
+static void report(struct queue_relay *relay, const char *code, const char *message,
+                   const char *cause)
 {
-    struct kho_event event = {.time_ms = os_now().wall_ms, .level = KHO_EVENT_WARNING};
+    struct kho_event event = {
+        .time_ms = os_now().wall_ms, .level = KHO_EVENT_WARNING, .error = relay->failure};
     snprintf(event.code, sizeof event.code, "%s", code);
-    snprintf(event.message, sizeof event.message, "%s", message);
+    snprintf(event.message, sizeof event.message, "%s%.*s", message,
+             (int)(sizeof event.message - 1 - strlen(message)), cause);
     kho_queue_report(relay->queue, &event);
 }
 
@@ -117,7 +140,11 @@ static void ticket_end(struct queue_relay *relay, struct ticket *ticket, int sta
 {
     if (ticket->relayed.scan != NULL)
         ticket->relayed.scan->ticket = NULL;
+    if (relay->unfinished_write == ticket)
+        relay->unfinished_write = NULL;
     ticket->completion.status = status;
+    if (ticket->parts != NULL)
+        parts_finish(ticket);
     ticket->call = 0;
     ticket_release_request(ticket, &relay->queue->heap);
     queue_remove(&ticket->link);
@@ -125,20 +152,22 @@ static void ticket_end(struct queue_relay *relay, struct ticket *ticket, int sta
 }
 
 /* Takes a write back from the relay, and stores the results that it has if it ends now. A record
- * that is not in doubt gets `status`. Returns true if the relay has proposed any record. */
-static bool write_revoke(struct queue_relay *relay, struct ticket *ticket, int status,
+ * that is not in doubt gets `status`. */
+static void write_revoke(struct queue_relay *relay, struct ticket *ticket, int status,
                          const char *detail)
 {
     const struct kho_request *request = &ticket->request;
     struct kho_result *results = (struct kho_result *)ticket->completion.records;
     uint8_t *key = (uint8_t *)(results + request->count);
+    size_t sent_count = ticket->relayed.is_sent ? ticket->relayed.sent_count : 0;
     bool proposed = false;
+    KHO_ASSERT(results != NULL && sent_count <= request->count);
+    KHO_ASSERT(sent_count == 0 || relay->connected);
 
     for (size_t i = 0; i < request->count; i++) {
         const struct kho_item *item = &request->items[i];
         const struct journal_note *note =
-            ticket->relayed.is_sent ? journal_revoke(&relay->uplink.channel, &ticket->relayed.slot)
-                                    : NULL;
+            i < sent_count ? journal_revoke(&relay->uplink.channel, &ticket->relayed.slot) : NULL;
         bool in_doubt = note != NULL || item->token != NULL;
         struct kho_result result = {.status = in_doubt ? KHO_EINDOUBT : status,
                                     .outcome = in_doubt ? KHO_IN_DOUBT : KHO_NOT_APPLIED,
@@ -167,7 +196,6 @@ static bool write_revoke(struct queue_relay *relay, struct ticket *ticket, int s
         relay->written_id = kho_max(relay->written_id, ticket->call);
         relay->lost_id = kho_max(relay->lost_id, ticket->call);
     }
-    return proposed;
 }
 
 /* Ends a write with the results of write_revoke(). */
@@ -190,6 +218,16 @@ static void ticket_give_up(struct queue_relay *relay, struct ticket *ticket, int
     }
 }
 
+/* Frees the slots of a write to which the relay has responded. */
+static void write_settle(struct queue_relay *relay, struct ticket *ticket)
+{
+    KHO_ASSERT(ticket->relayed.is_sent);
+    for (size_t i = 0; i < ticket->relayed.sent_count; i++)
+        journal_revoke(&relay->uplink.channel, &ticket->relayed.slot);
+    ticket->relayed.is_sent = false;
+    relay->written_id = kho_max(relay->written_id, ticket->call);
+}
+
 /* Ends a ticket with the relay's completion, and takes over its memory. */
 static void ticket_complete(struct queue_relay *relay, struct ticket *ticket,
                             struct kho_completion *completion)
@@ -201,11 +239,8 @@ static void ticket_complete(struct queue_relay *relay, struct ticket *ticket,
         return;
     }
 
-    if (request_is_write(request)) {
-        for (size_t i = 0; i < request->count; i++)
-            journal_revoke(&relay->uplink.channel, &ticket->relayed.slot);
-        relay->written_id = kho_max(relay->written_id, ticket->call);
-    }
+    if (request_is_write(request))
+        write_settle(relay, ticket);
 
     /* The relay knows nothing of the writes that its predecessor has left unfinished. */
     if (request->operation == KHO_OP_FLUSH &&
@@ -219,6 +254,30 @@ static void ticket_complete(struct queue_relay *relay, struct ticket *ticket,
     ticket->completion = *completion;
     ticket->completion.tag = ticket->tag;
     ticket_end(relay, ticket, completion->status);
+}
+
+/* Takes over the response to one part of a batch, and makes the next part the first to be sent. */
+static void ticket_continue(struct queue_relay *relay, struct ticket *ticket,
+                            struct kho_completion *response)
+{
+    if (request_is_write(&ticket->request))
+        write_settle(relay, ticket);
+    ticket->relayed.is_sent = false;
+
+    /* Only a get can lack its parts here, so no outcome is lost. */
+    if (!parts_begin(ticket, &relay->queue->heap)) {
+        KHO_ASSERT(ticket->request.operation == KHO_OP_GET);
+        kho_completions_release(response, 1);
+        ticket_give_up(relay, ticket, -ENOMEM, NULL);
+        return;
+    }
+
+    parts_advance(ticket, response);
+    ticket->relayed.has_continued = true;
+    queue_remove(&ticket->link);
+    queue_push_front(&relay->unsent, &ticket->link);
+    if (ticket->relayed.is_cancelled)
+        ticket_give_up(relay, ticket, KHO_ECANCELED, NULL);
 }
 
 /* --- Scans and feeds -------------------------------------------------------------------------- */
@@ -319,6 +378,12 @@ static void scan_receive(struct queue_relay *relay, uint64_t id, struct kho_comp
 
 /* --- Sending ---------------------------------------------------------------------------------- */
 
+static uint64_t slow_time(const struct ticket *ticket, uint64_t now_ns)
+{
+    uint64_t left_ns = ticket->deadline_ns - kho_min(ticket->deadline_ns, now_ns);
+    return now_ns + kho_min(kho_max(left_ns / 4, SLOW_MIN_NS), SLOW_MAX_NS);
+}
+
 static void ticket_accept(struct queue_relay *relay, struct ticket *ticket, struct kho_now now)
 {
     if (ticket->request.operation == TICKET_SCAN_CLOSE) {
@@ -341,8 +406,9 @@ static void ticket_accept(struct queue_relay *relay, struct ticket *ticket, stru
 
     ticket->relayed.flushed_id = relay->flushed_id;
     ticket->relayed.due_ns = ticket->deadline_ns + GRACE_NS;
+    ticket->relayed.slow_ns = slow_time(ticket, now.mono_ns);
     queue_push(&relay->unsent, &ticket->link);
-    due_by(relay, relay->connected ? ticket->relayed.due_ns : 0);
+    due_by(relay, relay->connected ? ticket->relayed.slow_ns : 0);
 }
 
 static void ticket_cancel(struct queue_relay *relay, struct ticket *ticket, struct kho_now now)
@@ -360,7 +426,25 @@ static void ticket_cancel(struct queue_relay *relay, struct ticket *ticket, stru
     due_by(relay, ticket->relayed.due_ns);
 }
 
-/* Returns false, with nothing changed, if memory runs out. */
+/* Returns the part of a write or a get that may be sent now. */
+static struct part part_choose(const struct queue_relay *relay, const struct ticket *ticket)
+{
+    if (request_is_write(&ticket->request))
+        return part_of_write(ticket);
+
+    /* The ids give an upper estimate of the calls in flight. */
+    uint64_t oldest_id =
+        queue_empty(&relay->sent) ? ticket->call : ticket_of(relay->sent.next)->call;
+    uint64_t calls = kho_max(oldest_id, ticket->call) - kho_min(oldest_id, ticket->call) + 1;
+    return part_of_get(ticket, relay->expected_len, calls);
+}
+
+static bool runs_in_parts(const struct kho_request *request)
+{
+    return request_is_write(request) || request->operation == KHO_OP_GET;
+}
+
+/* Returns false, with nothing sent, if memory runs out. */
 static bool request_send(struct queue_relay *relay, struct ticket *ticket)
 {
     struct relayed_scan *scan = ticket->relayed.scan;
@@ -375,22 +459,47 @@ static bool request_send(struct queue_relay *relay, struct ticket *ticket)
     if (relay->closing)
         message.request.flags &= ~(unsigned)KHO_REQUEST_RESOLVE;
 
+    if (runs_in_parts(&ticket->request)) {
+        struct part part = part_choose(relay, ticket);
+        message.request.count = ticket->relayed.sent_count = part.count;
+        message.value_len_max = part.value_len_max;
+        message.continues = ticket->relayed.has_continued;
+    }
+    bool is_unfinished =
+        request_is_write(&ticket->request) && message.request.count < ticket->request.count;
+    if (is_unfinished && !parts_begin(ticket, &relay->queue->heap))
+        return false;
+
     struct frame *frame = worker_message_encode(&message, &relay->queue->heap);
     if (frame == NULL)
         return false;
 
     struct channel *channel = &relay->uplink.channel;
     if (request_is_write(&ticket->request)) {
-        ticket->relayed.slot = journal_reserve(channel, ticket->call, ticket->request.count);
+        KHO_ASSERT(relay->unfinished_write == NULL || relay->unfinished_write == ticket);
+        relay->unfinished_write = is_unfinished ? ticket : NULL;
+        ticket->relayed.slot = journal_reserve(channel, ticket->call, message.request.count);
         memcpy(frame->bytes + offsetof(struct worker_message, slot), &ticket->relayed.slot,
                sizeof message.slot);
     }
-    if (request_is_erasure(&ticket->request))
+    if (request_is_erasure(&ticket->request)) {
         relay->written_id = kho_max(relay->written_id, ticket->call);
+        relay->erasure_count++;
+        relay->erasure_deadline_ns = kho_max(relay->erasure_deadline_ns, ticket->deadline_ns);
+    }
     if (scan != NULL)
         scan->page_id = ticket->call;
     channel_send(channel, frame);
     return true;
+}
+
+static bool must_wait_for_parts(const struct queue_relay *relay, const struct ticket *ticket)
+{
+    const struct kho_request *request = &ticket->request;
+    if (relay->unfinished_write == NULL || relay->unfinished_write == ticket)
+        return false;
+    return request_is_write(request) || request_is_erasure(request) ||
+           request->operation == KHO_OP_FLUSH;
 }
 
 /* Sends tickets while the ring has room. The others are not encoded yet, so that no frames pile up
@@ -399,13 +508,18 @@ static void tickets_send(struct queue_relay *relay)
 {
     struct channel *channel = &relay->uplink.channel;
     channel_send(channel, NULL);
-    while (!queue_empty(&relay->unsent) && queue_empty(&channel->outbox)) {
-        struct ticket *ticket = ticket_of(relay->unsent.next);
+    QUEUE_FOREACH_SAFE (link, &relay->unsent) {
+        struct ticket *ticket = ticket_of(link);
         struct relayed_scan *scan = ticket->relayed.scan;
+        if (!queue_empty(&channel->outbox))
+            break;
+        if (must_wait_for_parts(relay, ticket))
+            continue;
+
         if (scan != NULL && scan->has_page) {
             scan_deliver(relay, scan);
         } else if (scan != NULL && scan->is_lost) {
-            ticket_give_up(relay, ticket, -ESTALE, detail_scan_lost);
+            ticket_give_up(relay, ticket, -ESTALE, queue_detail_scan_lost);
         } else if ((scan != NULL && scan->page_id != 0) || request_send(relay, ticket)) {
             ticket->relayed.is_sent = true;
             queue_remove(&ticket->link);
@@ -440,6 +554,26 @@ static uint64_t work_collect(struct queue_relay *relay)
 
 /* --- Receiving -------------------------------------------------------------------------------- */
 
+/* Takes over the response to a ticket. Returns false if that does not fit the request. */
+static bool response_handle(struct queue_relay *relay, struct ticket *ticket,
+                            struct kho_completion *response)
+{
+    bool has_records = runs_in_parts(&ticket->request) && response->status >= 0;
+    if (has_records &&
+        (response->count != ticket->relayed.sent_count || response->records == NULL)) {
+        kho_completions_release(response, 1);
+        return false;
+    }
+
+    if (has_records && ticket->request.operation == KHO_OP_GET)
+        relay->expected_len = parts_expected_len(relay->expected_len, response);
+    if (has_records && parts_remain(ticket, response))
+        ticket_continue(relay, ticket, response);
+    else
+        ticket_complete(relay, ticket, response);
+    return true;
+}
+
 /* Handles a frame, and takes it over. Returns false if it is malformed or memory runs out. */
 static bool frame_handle(struct queue_relay *relay, struct frame *frame)
 {
@@ -457,12 +591,14 @@ static bool frame_handle(struct queue_relay *relay, struct frame *frame)
         return true;
     }
 
+    if (relay->erasure_count > 0 &&
+        (completion.operation == KHO_OP_ERASE || completion.operation == KHO_OP_ERASE_GROUPS))
+        relay->erasure_count--;
+
     /* If the worker has given a ticket up, its tag may belong to another one by now. */
     struct ticket *ticket = message->id != 0 ? queue_find_accepted(q, completion.tag) : NULL;
-    if (ticket != NULL && ticket->call == message->id && ticket->relayed.is_sent) {
-        ticket_complete(relay, ticket, &completion);
-        return true;
-    }
+    if (ticket != NULL && ticket->call == message->id && ticket->relayed.is_sent)
+        return response_handle(relay, ticket, &completion);
     if (completion.operation == KHO_OP_EVENT)
         kho_queue_report(q, completion.event);
     kho_completions_release(&completion, 1);
@@ -520,10 +656,12 @@ void queue_relay_send(struct kho_queue *q)
 {
     struct queue_relay *relay = q->relay;
     pthread_mutex_lock(&relay->lock);
-    work_collect(relay);
-    if (!queue_empty(&relay->ended))
-        attendant_wake(relay);
-    exchange(relay);
+    if (!relay->has_fallen_back) {
+        work_collect(relay);
+        if (!queue_empty(&relay->ended))
+            attendant_wake(relay);
+        exchange(relay);
+    }
     pthread_mutex_unlock(&relay->lock);
 }
 
@@ -568,31 +706,42 @@ void queue_relay_attend(struct kho_queue *q, uint64_t tag, const struct timespec
 
 /* --- A late or dead relay --------------------------------------------------------------------- */
 
-/* Ends a ticket with the reason why the worker has no relay. */
-static void ticket_fail_unconnected(struct queue_relay *relay, struct ticket *ticket, int error)
+/* Sets `failure` if the relay is the reason why a ticket is slow. */
+static void relay_check(struct queue_relay *relay, uint64_t now_ns)
 {
-    ticket_give_up(
-        relay, ticket, error,
-        completion_copy_text(&ticket->completion, &relay->queue->heap, relay->uplink.detail));
+    /* An erasure has no slots to revoke, so a relay that resumed could erase later writes. */
+    bool may_be_erasing = relay->erasure_count > 0 && now_ns < relay->erasure_deadline_ns;
+    if (relay->failure == 0 && uplink_is_stuck(&relay->uplink, now_ns) && !may_be_erasing)
+        relay->failure = -ETIMEDOUT;
 }
 
-static void tickets_expire(struct queue_relay *relay, uint64_t now_ns)
+/* Ends the overdue tickets, checks the relay if any is slow, and sets `due_ns`. */
+static void tickets_watch(struct queue_relay *relay, uint64_t now_ns)
 {
     struct queue *lists[] = {&relay->sent, &relay->unsent};
+    bool has_slow_ticket = false;
     relay->due_ns = UINT64_MAX;
+
     for (size_t i = 0; i < KHO_COUNT_OF(lists); i++) {
         QUEUE_FOREACH_SAFE (link, lists[i]) {
             struct ticket *ticket = ticket_of(link);
-            int status = ticket->relayed.is_cancelled ? KHO_ECANCELED : KHO_EDEADLINE;
-            if (ticket->relayed.due_ns <= now_ns && relay->uplink.awaits_certs)
-                ticket_fail_unconnected(relay, ticket, KHO_ECERTFILES);
-            else if (ticket->relayed.due_ns <= now_ns)
+            bool is_slow = ticket->relayed.slow_ns <= now_ns;
+            has_slow_ticket |= is_slow;
+            if (ticket->relayed.due_ns <= now_ns) {
+                int status = ticket->relayed.is_cancelled ? KHO_ECANCELED : KHO_EDEADLINE;
                 ticket_give_up(relay, ticket, status, detail_late);
-            else /* each search visits all tickets, so they must not be too frequent */
-                relay->due_ns =
-                    kho_min(relay->due_ns, kho_max(ticket->relayed.due_ns, now_ns + 10 * MS_NS));
+                continue;
+            }
+
+            /* Each search visits all tickets, so they must not be too frequent. */
+            uint64_t next_ns = kho_min(ticket->relayed.due_ns,
+                                       is_slow ? now_ns + PROBE_NS : ticket->relayed.slow_ns);
+            relay->due_ns = kho_min(relay->due_ns, kho_max(next_ns, now_ns + 10 * MS_NS));
         }
     }
+
+    if (has_slow_ticket)
+        relay_check(relay, now_ns);
 }
 
 /* Turns a write of one record, which write_revoke() has found in doubt, into a retry with its
@@ -601,6 +750,7 @@ static void write_resolve(struct ticket *ticket)
 {
     const struct kho_result *doubt = ticket->completion.records;
     struct kho_item *item = (struct kho_item *)ticket->request.items;
+    KHO_ASSERT(ticket->request.count == 1 && doubt->outcome == KHO_IN_DOUBT);
     *item = (struct kho_item){.key = doubt->key,
                               .key_len = doubt->key_len,
                               .value = item->value,
@@ -609,19 +759,23 @@ static void write_resolve(struct ticket *ticket)
     ticket->relayed.is_resolving = true;
 }
 
-/* Ends a ticket that a dead relay had received, unless it may be sent again. Call it for the latest
+/* Ends a ticket that a lost relay had received, unless it may be sent again. Call it for the latest
  * ticket first. */
 static void ticket_recover(struct queue_relay *relay, struct ticket *ticket)
 {
     const struct kho_request *request = &ticket->request;
     bool is_cancelled = ticket->relayed.is_cancelled;
-    bool must_end = is_cancelled || ++ticket->relayed.losses > REPEATS_MAX;
     int status = is_cancelled ? KHO_ECANCELED : KHO_EUNAVAILABLE;
+    KHO_ASSERT(ticket->relayed.is_sent);
+    if (++ticket->relayed.losses > REPEATS_MAX && relay->failure == 0) {
+        relay->failure = -ECONNRESET;
+        strcpy(relay->uplink.detail, "the host relay has exited several times during one call");
+    }
 
     if (!request_is_write(request)) {
         /* A repetition would report that the collection exists, or that the keys do not. */
         ticket->relayed.is_sent = false;
-        if (must_end || request_is_erasure(request) ||
+        if (is_cancelled || request_is_erasure(request) ||
             request->operation == KHO_OP_COLLECTION_CREATE)
             ticket_give_up(relay, ticket, status, detail_lost);
         return;
@@ -631,7 +785,7 @@ static void ticket_recover(struct queue_relay *relay, struct ticket *ticket)
     write_revoke(relay, ticket, status, detail_lost);
     bool resolves = (request->flags & KHO_REQUEST_RESOLVE) != 0 && !relay->closing &&
                     ticket->completion.records->outcome == KHO_IN_DOUBT;
-    if (must_end || (ticket->call <= relay->written_id && !resolves))
+    if (is_cancelled || (ticket->call <= relay->written_id && !resolves))
         write_end(relay, ticket);
     else if (resolves)
         write_resolve(ticket);
@@ -646,6 +800,18 @@ static void connection_lose(struct queue_relay *relay)
         ticket_recover(relay, ticket_of(latest));
     }
 
+    /* The next relay gets its share of the remaining time. */
+    uint64_t now_ns = os_now().mono_ns;
+    QUEUE_FOREACH_SAFE (link, &relay->unsent) {
+        struct ticket *ticket = ticket_of(link);
+        ticket->relayed.slow_ns = slow_time(ticket, now_ns);
+        if (ticket->relayed.is_cancelled) /* scan_receive() has taken it back */
+            ticket_give_up(relay, ticket, KHO_ECANCELED, NULL);
+    }
+    relay->due_ns = 0;
+    relay->unfinished_write = NULL;
+    relay->erasure_count = 0;
+
     QUEUE_FOREACH (link, &relay->scans) {
         struct relayed_scan *scan = KHO_CONTAINER_OF(link, struct relayed_scan, link);
         kho_completions_release(&scan->page, 1);
@@ -659,7 +825,52 @@ static void connection_lose(struct queue_relay *relay)
     attendant_wake(relay);
     uplink_close(&relay->uplink);
     relay->connected = relay->broken = false;
-    report(relay, "relay_lost", "the host relay has exited; the next call starts another");
+    if (relay->failure == 0)
+        report(relay, "relay_lost", "the host relay has gone; the next call starts another", "");
+}
+
+/* --- The fallback ----------------------------------------------------------------------------- */
+
+/* Leaves the relay, and gives the queue a client of its own. If that cannot be opened either, the
+ * tickets end with its error, and the next one tries both again. */
+static void fall_back(struct queue_relay *relay)
+{
+    struct kho_queue *q = relay->queue;
+    if (relay->connected)
+        connection_lose(relay);
+    uplink_close(&relay->uplink);
+    KHO_ASSERT(queue_empty(&relay->sent));
+
+    struct client_options options;
+    int error = options_resolve(relay->options, &options);
+    if (error == 0)
+        error = queue_thread_start(q, &options);
+    if (error == 0) {
+        report(relay, "relay_not_shared",
+               "this worker now runs a client of its own: ", relay->uplink.detail);
+        relay->has_fallen_back = true;
+        q->thread.has_lost_writes = relay->lost_id > relay->flushed_id;
+        queue_end_relaying(q, options.inflight_bytes_max);
+    }
+
+    while (error != 0 && !queue_empty(&relay->unsent))
+        ticket_give_up(relay, ticket_of(relay->unsent.next), error,
+                       "neither a host relay nor a client of this process can be started");
+    relay->failure = 0;
+    queue_publish(q, &relay->ended);
+}
+
+/* Passes the feeds and the lost scans on. A scan that has returned no page simply begins again. */
+static void scans_hand_over(struct queue_relay *relay)
+{
+    for (struct queue *link; (link = queue_pop(&relay->scans)) != NULL;) {
+        struct relayed_scan *scan = KHO_CONTAINER_OF(link, struct relayed_scan, link);
+        KHO_ASSERT(!scan->has_page && scan->page_id == 0);
+        if (scan->is_lost || scan->first.operation == KHO_OP_FEED)
+            queue_thread_adopt_scan(relay->queue, &scan->own, &scan->first);
+        else
+            os_release(&relay->queue->heap, scan);
+    }
 }
 
 /* --- The queue's thread ----------------------------------------------------------------------- */
@@ -675,13 +886,7 @@ static void connection_advance(struct queue_relay *relay)
     pthread_mutex_lock(&relay->lock);
 
     relay->connected = uplink->state == UPLINK_UP;
-    if (relay->connected && uplink->is_private)
-        report(relay, "relay_not_shared",
-               "this client has a host relay of its own, because the process that holds the shared "
-               "one's socket is a stranger or has no room; 'ss -xlp' shows that process");
-
-    while (error != 0 && !queue_empty(&relay->unsent))
-        ticket_fail_unconnected(relay, ticket_of(relay->unsent.next), error);
+    relay->failure = error;
 }
 
 /* Does all that is due. Returns the latest time for the next step. */
@@ -696,13 +901,13 @@ static uint64_t thread_step(struct queue_relay *relay)
         frames_receive(relay);
         if (!is_alive || relay->broken)
             connection_lose(relay);
-    } else if (!is_idle(relay) || uplink->state != UPLINK_DOWN) {
+    } else if (relay->failure == 0 && (!is_idle(relay) || uplink->state != UPLINK_DOWN)) {
         connection_advance(relay);
     }
 
     uint64_t now_ns = os_now().mono_ns;
     if (relay->due_ns <= now_ns)
-        tickets_expire(relay, now_ns);
+        tickets_watch(relay, now_ns);
     if (!queue_empty(&relay->ended))
         attendant_wake(relay);
     exchange(relay);
@@ -726,6 +931,13 @@ static void thread_run(void *arg)
         uint64_t next_ns = thread_step(relay), now_ns = os_now().mono_ns;
         if (relay->closing && is_idle(relay))
             break;
+        if (relay->failure != 0) {
+            fall_back(relay);
+            if (relay->has_fallen_back)
+                break;
+            continue;
+        }
+
         struct pollfd fds[] = {{q->wake_fd, POLLIN, 0}, {relay->uplink.fd, POLLIN, 0}};
         pthread_mutex_unlock(&relay->lock);
 
@@ -739,16 +951,23 @@ static void thread_run(void *arg)
     attendant_wake(relay);
     uplink_fini(&relay->uplink);
     relay->connected = false;
+    if (relay->has_fallen_back)
+        scans_hand_over(relay);
     QUEUE_FOREACH_SAFE (link, &relay->scans)
         scan_close(relay, KHO_CONTAINER_OF(link, struct relayed_scan, link));
     pthread_mutex_unlock(&relay->lock);
-    queue_publish_closed(q);
+
+    if (relay->has_fallen_back)
+        queue_thread_take_over(q, &relay->unsent);
+    else
+        queue_publish_closed(q);
 }
 
 static void relay_free(struct kho_queue *q)
 {
     pthread_mutex_destroy(&q->relay->lock);
     explicit_bzero(&q->relay->uplink.order, sizeof q->relay->uplink.order);
+    kho_options_destroy(q->relay->options);
     os_release(&q->heap, q->relay);
     q->relay = NULL;
 }
@@ -775,7 +994,9 @@ int queue_relay_start(struct kho_queue *q, const struct kho_options *options,
         strcpy(relay->uplink.certs, resolved->certs->directory);
     q->bytes_max = kho_min(q->bytes_max, WORKER_BYTES_MAX);
 
-    error = options_export(options, &relay->uplink.order.settings);
+    relay->options = options_copy(options);
+    error =
+        relay->options != NULL ? options_export(options, &relay->uplink.order.settings) : -ENOMEM;
     if (error == 0)
         error = os_forks_watch();
     if (error == 0)
@@ -790,5 +1011,7 @@ int queue_relay_start(struct kho_queue *q, const struct kho_options *options,
 void queue_relay_join(struct kho_queue *q)
 {
     uv_thread_join(&q->relay->thread);
+    if (q->relay->has_fallen_back)
+        queue_thread_join(q);
     relay_free(q);
 }

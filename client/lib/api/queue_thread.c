@@ -17,6 +17,7 @@
 
 #include "client/lib/api/async.h"
 #include "client/lib/api/queue_internal.h"
+#include "client/lib/api/queue_parts.h"
 #include "client/lib/control/verify.h"
 #include "client/lib/rpc/cause.h"
 
@@ -28,16 +29,7 @@ enum { BURST_REQUESTS_PER_MS = 32, BURST_WAIT_MAX_MS = 4 };
 /* The pause before a token is presented again doubles between these limits. */
 enum { RESOLVE_PAUSE_MIN_MS = 20, RESOLVE_PAUSE_MAX_MS = 1000 };
 
-/* A scan or a feed. Exactly one of the two pointers is set. */
-struct open_scan {
-    struct queue link;
-    uint64_t number;
-    struct kho_scan *scan;
-    struct kho_feed *feed;
-    struct kho_feed_cursor cursor; /* the feed's cursor from the latest page that was delivered */
-    struct kho_feed_options options;
-    bool page_lost; /* a page could not be copied, so continuing would skip its records */
-};
+const char queue_detail_scan_lost[] = "the host relay was lost during the scan; begin a new one";
 
 /* --- Ending a ticket -------------------------------------------------------------------------- */
 
@@ -94,6 +86,8 @@ static void ticket_end(struct ticket *ticket, int status)
              (kho_error_is_retryable(status) || cause_is_refusal(status) ||
               status == KHO_EETCDREFUSED || ticket->request.operation == KHO_OP_CONNECT))
         ticket_blame_peers(ticket);
+    if (ticket->parts != NULL)
+        parts_finish(ticket);
     queue_push(&ticket->queue->thread.ended, &ticket->link);
 }
 
@@ -101,6 +95,15 @@ static void on_done(struct kho *client, int status, void *arg)
 {
     (void)client;
     ticket_end(arg, status);
+}
+
+/* Ends a flush that began before any had reported the writes which a host relay has lost. */
+static void on_flushed_after_loss(struct kho *client, int status, void *arg)
+{
+    struct ticket *ticket = arg;
+    if (status == 0 || status == KHO_EUNAVAILABLE)
+        ticket->queue->thread.has_lost_writes = false;
+    on_done(client, status == 0 ? KHO_EUNAVAILABLE : status, ticket);
 }
 
 static void on_list(struct kho *client, int status, const struct kho_result *records, size_t count,
@@ -238,7 +241,7 @@ static void on_scan(struct kho *client, int status, const struct kho_result *rec
     on_list(client, status, records, count, &(struct kho_cursor){{0}}, done, ticket);
     /* The scan still exists if `status` is 0, because closing it would have cancelled the page. */
     if (status == 0 && ticket->completion.status < 0)
-        scan_find(&ticket->queue->thread, ticket->request.scan)->page_lost = true;
+        scan_find(&ticket->queue->thread, ticket->request.scan)->loss = -ENOMEM;
 }
 
 static void on_feed(struct kho *client, int status, const struct kho_result *records, size_t count,
@@ -259,73 +262,55 @@ static void on_feed(struct kho *client, int status, const struct kho_result *rec
 
     /* The feed has moved past the page, even if copying it has failed. feed_next() then reopens the
      * feed at the last cursor that was delivered. */
-    open->page_lost = ticket->completion.status < 0;
-    if (!open->page_lost)
+    open->loss = ticket->completion.status < 0 ? -ENOMEM : 0;
+    if (open->loss == 0)
         open->cursor = *cursor;
+}
+
+static void scan_init(struct open_scan *open, const struct kho_request *request)
+{
+    /* `count` is the longest value for a feed, and the memory limit for a scan. */
+    *open = (struct open_scan){
+        .number = request->scan,
+        .is_feed = request->operation == KHO_OP_FEED,
+        .options = {.headers_only = (request->flags & KHO_REQUEST_HEADERS_ONLY) != 0,
+                    .disk_order = (request->flags & KHO_REQUEST_DISK_ORDER) != 0,
+                    .value_len_max = request->count}};
+    if (open->is_feed && request->feed_cursor != NULL)
+        open->cursor = *request->feed_cursor;
+    if (request->actor != NULL)
+        open->actor = strcpy(open->actor_text, request->actor);
 }
 
 static int scan_open(struct kho_queue *q, const struct kho_request *request,
                      struct open_scan **ret_open)
 {
     struct kho *client = q->thread.client;
-    struct open_scan *open = os_allocate_zeroed(&q->heap, sizeof *open);
+    struct open_scan *open = os_allocate(&q->heap, sizeof *open);
     if (open == NULL)
         return -ENOMEM;
+    scan_init(open, request);
 
-    bool feed = request->operation == KHO_OP_FEED;
-    if (feed && request->feed_cursor != NULL)
-        open->cursor = *request->feed_cursor;
-    open->options.headers_only = (request->flags & KHO_REQUEST_HEADERS_ONLY) != 0;
-    open->options.disk_order = (request->flags & KHO_REQUEST_DISK_ORDER) != 0;
-
-    /* `count` is the longest value for a feed, and the memory limit for a scan. */
-    open->options.value_len_max = request->count;
-
-    int error = feed ? kho_feed_open(client, request->collection, &open->cursor, &open->options,
-                                     &open->feed)
-                     : kho_scan_open(client, request->collection, request->count, &open->scan);
+    int error =
+        open->is_feed
+            ? kho_feed_open(client, request->collection, &open->cursor, &open->options, &open->feed)
+            : kho_scan_open(client, request->collection, request->count, &open->scan);
     if (error != 0) {
         os_release(&q->heap, open);
         return error;
     }
 
-    open->number = request->scan;
     queue_push(&q->thread.scans, &open->link);
     *ret_open = open;
     return 0;
 }
 
-/* Requests a feed's next page. If `page_lost` is set, it first reopens the feed at `cursor`. */
-static int feed_next(struct kho *client, struct open_scan *open, struct ticket *ticket,
-                     uint32_t deadline_ms)
+void queue_thread_adopt_scan(struct kho_queue *q, struct open_scan *open,
+                             const struct kho_request *first)
 {
-    if (open->page_lost && open->feed != NULL) {
-        struct kho_feed *again;
-        int error = kho_feed_open(client, ticket->request.collection, &open->cursor, &open->options,
-                                  &again);
-        if (error != 0)
-            return error;
-        kho_feed_close(client, open->feed);
-        open->feed = again;
-        open->page_lost = false;
-    }
-    return kho_feed_next(client, open->feed, deadline_ms, on_feed, ticket, &ticket->call);
-}
-
-/* Requests the next page of a scan or a feed. Returns -EINVAL if a scan request names an open feed,
- * or the reverse, because kho_scan_next() or kho_feed_next() is then called with NULL. */
-static int scan_next(struct kho_queue *q, struct ticket *ticket, uint32_t deadline_ms)
-{
-    struct kho *client = q->thread.client;
-    struct open_scan *open = scan_find(&q->thread, ticket->request.scan);
-    int error = open == NULL ? scan_open(q, &ticket->request, &open) : 0;
-    if (error != 0)
-        return error;
-    if (ticket->request.operation == KHO_OP_FEED)
-        return feed_next(client, open, ticket, deadline_ms);
-    if (open->page_lost)
-        return -ENOMEM;
-    return kho_scan_next(client, open->scan, deadline_ms, on_scan, ticket, &ticket->call);
+    scan_init(open, first);
+    open->loss = -ESTALE;
+    queue_push(&q->thread.scans, &open->link);
 }
 
 static void scan_close(struct kho_queue *q, struct open_scan *open)
@@ -336,6 +321,44 @@ static void scan_close(struct kho_queue *q, struct open_scan *open)
     kho_feed_close(q->thread.client, open->feed);
     queue_remove(&open->link);
     os_release(&q->heap, open);
+}
+
+/* Requests a feed's next page. After a loss, it first reopens the feed at `cursor`. */
+static int feed_next(struct kho *client, struct open_scan *open, struct ticket *ticket,
+                     uint32_t deadline_ms)
+{
+    if (open->loss != 0) {
+        struct kho_feed *again;
+        kho_set_actor(client, open->actor);
+        int error = kho_feed_open(client, ticket->request.collection, &open->cursor, &open->options,
+                                  &again);
+        if (error == KHO_ECURSOR && open->feed == NULL)
+            scan_close(ticket->queue, open); /* a damaged cursor opens no feed */
+        if (error != 0)
+            return error;
+        kho_feed_close(client, open->feed);
+        open->feed = again;
+        open->loss = 0;
+    }
+    return kho_feed_next(client, open->feed, deadline_ms, on_feed, ticket, &ticket->call);
+}
+
+/* Requests the next page of a scan or a feed. Returns -EINVAL if a scan request names an open feed,
+ * or the reverse. */
+static int scan_next(struct kho_queue *q, struct ticket *ticket, uint32_t deadline_ms)
+{
+    struct kho *client = q->thread.client;
+    struct open_scan *open = scan_find(&q->thread, ticket->request.scan);
+    int error = open == NULL ? scan_open(q, &ticket->request, &open) : 0;
+    if (error != 0)
+        return error;
+    if (open->is_feed != (ticket->request.operation == KHO_OP_FEED))
+        return -EINVAL;
+    if (open->is_feed)
+        return feed_next(client, open, ticket, deadline_ms);
+    if (open->loss != 0)
+        return open->loss;
+    return kho_scan_next(client, open->scan, deadline_ms, on_scan, ticket, &ticket->call);
 }
 
 void queue_thread_close_scans(struct kho_queue *q, uint64_t first, uint64_t more)
@@ -403,14 +426,44 @@ static void on_refreshed(struct kho *client, int status, void *arg)
     ticket_end(arg, usable ? collections_store(arg, client) : status);
 }
 
+static void granted_end(struct kho *client, int status, void *arg)
+{
+    struct ticket *ticket = arg;
+    if (status == 0)
+        status = collections_store(ticket, client);
+    ticket_release_request(ticket, &ticket->queue->heap);
+    ticket_end(ticket, status);
+}
+
+/* Starts KHO_OP_COLLECTIONS_GRANTED, which is the only request that does not itself wait for a map.
+ * A worker may have connected through an earlier relay, so it must not find the map missing. */
+static void granted_start(struct kho_queue *q, struct ticket *ticket, struct kho_now now)
+{
+    struct kho *client = q->thread.client;
+    bool serves_worker = q->hosted || q->relay != NULL;
+    if (!serves_worker || !async_usable(client) || client_map(client->core) != NULL) {
+        granted_end(client, 0, ticket);
+        return;
+    }
+
+    uint32_t left_ms = (uint32_t)kho_max(ms_until(ticket->deadline_ns, now), 1);
+    int error = async_connect(client, left_ms, granted_end, ticket, &ticket->call);
+    if (error != 0)
+        granted_end(client, error, ticket);
+}
+
 static int counters_store(struct ticket *ticket, struct kho *client)
 {
     size_t count = kho_counters(client, NULL, 0);
-    struct kho_counter *counters =
-        completion_allocate(&ticket->completion, &ticket->queue->heap, count * sizeof *counters);
+    struct kho_counter *counters = completion_allocate(&ticket->completion, &ticket->queue->heap,
+                                                       (count + 1) * sizeof *counters);
     if (counters == NULL)
         return -ENOMEM;
-    ticket->completion.count = kho_min(count, kho_counters(client, counters, count));
+
+    count = kho_min(count, kho_counters(client, counters, count));
+    if (ticket->queue->relay != NULL)
+        counters[count++] = (struct kho_counter){"relay.not_shared", 1};
+    ticket->completion.count = count;
     ticket->completion.counters = counters;
     return 0;
 }
@@ -488,6 +541,8 @@ static int ticket_submit_to_core(struct ticket *ticket, struct kho *client, uint
 {
     const struct kho_request *request = &ticket->request;
     kho_done_cb cb = request->operation == KHO_OP_COLLECTIONS ? on_refreshed : on_done;
+    if (request->operation == KHO_OP_FLUSH && ticket->queue->thread.has_lost_writes)
+        cb = on_flushed_after_loss;
     struct callback callback = {.done = cb, .arg = ticket};
     if (request->operation == KHO_OP_USAGE)
         callback = (struct callback){.verify = on_usage, .arg = ticket};
@@ -593,8 +648,8 @@ static void ticket_start_call(struct kho_queue *q, struct ticket *ticket, struct
         ticket_release_request(ticket, &q->heap);
     if (error != 0)
         ticket_end(ticket, error);
-    if (problem != NULL)
-        ticket->completion.detail = problem;
+    if (error != 0 && ticket->completion.status < 0 && (problem != NULL || error == -ESTALE))
+        ticket->completion.detail = problem != NULL ? problem : queue_detail_scan_lost;
 }
 
 static void ticket_start(struct kho_queue *q, struct ticket *ticket, struct kho_now now)
@@ -605,9 +660,7 @@ static void ticket_start(struct kho_queue *q, struct ticket *ticket, struct kho_
     } else if (ticket->request.operation == KHO_OP_COUNTERS) {
         ticket_end(ticket, counters_store(ticket, q->thread.client));
     } else if (ticket->request.operation == KHO_OP_COLLECTIONS_GRANTED) {
-        int status = collections_store(ticket, q->thread.client);
-        ticket_release_request(ticket, &q->heap);
-        ticket_end(ticket, status);
+        granted_start(q, ticket, now);
     } else {
         ticket_start_call(q, ticket, now);
     }
@@ -726,6 +779,29 @@ static void thread_run(void *arg)
     uv_run(&q->thread.loop, UV_RUN_DEFAULT);
 }
 
+void queue_thread_take_over(struct kho_queue *q, struct queue *tickets)
+{
+    struct kho_now now = os_now();
+    for (struct queue *link; (link = queue_pop(tickets)) != NULL;) {
+        struct ticket *ticket = KHO_CONTAINER_OF(link, struct ticket, link);
+        KHO_ASSERT(!ticket->relayed.is_sent && !ticket->relayed.is_cancelled);
+        ticket->call = 0;
+        if (!ticket->relayed.is_resolving) {
+            ticket_start(q, ticket, now);
+            continue;
+        }
+
+        /* The write continues as after a pause. Its detail is static, so it must not be freed. */
+        ((struct kho_result *)ticket->completion.records)->detail = NULL;
+        ticket->completion.count = 1;
+        ticket->resume_ns = now.mono_ns;
+        resolve_resume(ticket, now);
+    }
+
+    queue_thread_work(q);
+    uv_run(&q->thread.loop, UV_RUN_DEFAULT);
+}
+
 /* Works like uv_loop_init(), but avoids the two cases in which libuv aborts the process: if no
  * descriptors are free for its global pipe, and if it closes one of the descriptors 0 to 2. A loop
  * can get those if a daemon has closed them. Duplicates of `any_fd` occupy 0 to 2 while the loop is
@@ -757,9 +833,15 @@ static int loop_init(uv_loop_t *loop, int any_fd)
     return error;
 }
 
+static bool has_own_thread(const struct kho_queue *q)
+{
+    return !q->hosted && q->relay == NULL;
+}
+
 int queue_thread_start(struct kho_queue *q, const struct client_options *options)
 {
     struct queue_thread *thread = &q->thread;
+    thread->client = NULL;
     queue_init(&thread->ended);
     queue_init(&thread->paused);
     queue_init(&thread->scans);
@@ -784,7 +866,7 @@ int queue_thread_start(struct kho_queue *q, const struct client_options *options
     if (error == 0) {
         thread->client->delivered = (struct callback){.done = on_delivered, .arg = q};
         kho_on_event(thread->client, on_event, q);
-        error = q->hosted ? 0 : os_thread_create(&thread->id, thread_run, q);
+        error = has_own_thread(q) ? os_thread_create(&thread->id, thread_run, q) : 0;
     }
 
     /* libuv closes handles asynchronously, so the loop must run before it can be closed. */
@@ -799,7 +881,7 @@ int queue_thread_start(struct kho_queue *q, const struct client_options *options
 
 void queue_thread_join(struct kho_queue *q)
 {
-    if (!q->hosted)
+    if (has_own_thread(q))
         uv_thread_join(&q->thread.id);
     uv_loop_close(&q->thread.loop);
 }

@@ -69,6 +69,16 @@ bool completion_adopt(struct kho_completion *completion, const struct kho_heap *
     return true;
 }
 
+void completion_take_memory(struct kho_completion *to, struct kho_completion *from)
+{
+    while (from->memory != NULL) {
+        struct block *block = from->memory;
+        from->memory = block->next;
+        block->next = to->memory;
+        to->memory = block;
+    }
+}
+
 /* Frees the memory of the latest completion_allocate(). */
 static void completion_release_block(struct kho_completion *completion)
 {

@@ -57,16 +57,20 @@ struct ticket {
     char actor[KHO_ACTOR_MAX + 1]; /* request.actor points here, unless it is NULL */
     bool actor_invalid;            /* the actor was not copied, and the ticket must not start */
     kho_call_id call;
-    uint64_t pause_ns;  /* the latest pause of KHO_REQUEST_RESOLVE, or 0 before the first one */
-    uint64_t resume_ns; /* when that pause ends, or 0 if it has ended */
-    struct {            /* for queue_relay.c, which keeps the request's id in `call` */
+    uint64_t pause_ns;   /* the latest pause of KHO_REQUEST_RESOLVE, or 0 before the first one */
+    uint64_t resume_ns;  /* when that pause ends, or 0 if it has ended */
+    struct parts *parts; /* NULL unless a batch runs in parts (queue_parts.h) */
+    struct {             /* for queue_relay.c, which keeps the request's id in `call` */
         struct relayed_scan *scan;
         uint64_t due_ns;     /* when the worker gives the request up */
+        uint64_t slow_ns;    /* when the worker begins to doubt that the relay works */
         uint64_t flushed_id; /* the worker's, when it accepted the request */
         uint32_t slot;       /* the first of a write's slots in the journal, while it is sent */
+        uint32_t sent_count; /* the items of a write or a get that the relay has */
         uint8_t losses;      /* the relays that have died while they had the request */
         bool is_sent, is_cancelled;
-        bool is_resolving; /* a dead relay has left the write in doubt; the item has that token */
+        bool has_continued; /* the relay has responded to an earlier part */
+        bool is_resolving;  /* a dead relay has left the write in doubt; the item has that token */
     } relayed;
     struct kho_completion completion;
     /* `input` points here if the request fits. That saves an allocation, which would be slow to
@@ -112,5 +116,7 @@ const char *completion_copy_text(struct kho_completion *completion, const struct
 /* Makes kho_completions_release free `allocation` too. Returns false if memory runs out. */
 bool completion_adopt(struct kho_completion *completion, const struct kho_heap *heap,
                       void *allocation);
+/* Moves the memory of `from` to `to`. It takes time for each allocation of `from`. */
+void completion_take_memory(struct kho_completion *to, struct kho_completion *from);
 
 #endif

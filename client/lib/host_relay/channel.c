@@ -87,6 +87,7 @@ static uint32_t ring_room(const struct channel *channel)
 
 static void ring_write(struct channel *channel, const uint8_t *from, uint32_t len)
 {
+    KHO_ASSERT(len <= RING_SIZE);
     uint32_t at = channel->written % RING_SIZE, first = (uint32_t)kho_min(len, RING_SIZE - at);
     memcpy(channel->out->bytes + at, from, first);
     memcpy(channel->out->bytes, from + first, len - first);
@@ -96,6 +97,7 @@ static void ring_write(struct channel *channel, const uint8_t *from, uint32_t le
 
 static void ring_read(struct channel *channel, uint8_t *to, uint32_t len)
 {
+    KHO_ASSERT(len <= RING_SIZE);
     uint8_t *bytes = channel->in->bytes;
     uint32_t at = channel->read % RING_SIZE, first = (uint32_t)kho_min(len, RING_SIZE - at);
     memcpy(to, bytes + at, first);
@@ -174,6 +176,7 @@ int channel_receive(struct channel *channel, struct frame **ret_frame)
 uint32_t journal_reserve(struct channel *channel, uint64_t id, size_t count)
 {
     uint32_t first = NO_SLOT;
+    KHO_ASSERT(id != 0 && channel->out == &channel->memory->requests);
     for (size_t i = 0; i < count; i++) {
         bool is_new = channel->free_slot == NO_SLOT;
         uint32_t index = is_new ? channel->slots_used++ : channel->free_slot;
@@ -194,7 +197,8 @@ const struct journal_note *journal_revoke(struct channel *channel, uint32_t *slo
     uint32_t index = *slot;
     KHO_ASSERT(index < JOURNAL_SLOTS);
     struct journal_slot *revoked = &channel->memory->journal[index];
-    uint64_t note = atomic_exchange(&revoked->state, 0) & NOTE_MASK;
+    uint64_t state = atomic_exchange(&revoked->state, 0), note = state & NOTE_MASK;
+    KHO_ASSERT(state != 0 && note <= KHO_COUNT_OF(revoked->notes));
 
     *slot = revoked->next;
     atomic_store_explicit(&revoked->next, channel->free_slot, memory_order_relaxed);

@@ -23,6 +23,10 @@ enum {
     /* A worker's inflight_bytes_max is at most this, so that its calls cannot fill the queues of
      * the client that it shares. */
     WORKER_BYTES_MAX = 4 << 20,
+    /* The values that a worker's gets in flight may return. */
+    GET_BYTES_MAX = 64 << 20,
+    /* The values that one request may write or return. A larger batch comes in parts. */
+    PART_BYTES_MAX = GET_BYTES_MAX / 2,
     /* Each of a worker's two lines has at most one batch of the largest size in flight. */
     JOURNAL_SLOTS = 2 * KHO_BATCH_MAX,
     WORKERS_MAX = 4096,

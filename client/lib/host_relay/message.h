@@ -21,9 +21,11 @@ enum worker_message_kind {
 
 struct worker_message {
     uint32_t kind;
-    uint32_t slot;        /* for a write, the first of its slots in the journal */
-    uint64_t id;          /* unlike a tag, it is never used again */
-    uint64_t deadline_ns; /* on the monotonic clock, so that it also passes in a stopped relay */
+    uint32_t slot;          /* for a write, the first of its slots in the journal */
+    uint64_t id;            /* unlike a tag, it is never used again */
+    uint64_t deadline_ns;   /* on the monotonic clock, so that it also passes in a stopped relay */
+    uint32_t value_len_max; /* for a get, the limit of each value (api/queue_parts.h) */
+    uint32_t continues;     /* not 0 if this is a further part of a call */
     struct kho_request request;
 };
 

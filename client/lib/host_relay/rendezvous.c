@@ -4,9 +4,11 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
+#include <sched.h>
 #include <stdalign.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/un.h>
@@ -53,27 +55,59 @@ static uint64_t namespace_id(const char *path)
     return stat(path, &status) == 0 ? status.st_ino : 0;
 }
 
-int identity_derive(const struct relay_settings *settings, const char *certs,
-                    struct identity *ret_identity)
+int identity_derive_service(struct identity *identity)
+{
+    /* Whatever cannot be read stays the same for all of a service's workers too. */
+    struct {
+        uint64_t pid_namespace;
+        int64_t nice, policy, priority;
+        struct rlimit limits[RLIM_NLIMITS];
+        cpu_set_t cpus[8];
+    } own = {.pid_namespace = namespace_id("/proc/self/ns/pid"),
+             .nice = getpriority(PRIO_PROCESS, 0),
+             .policy = sched_getscheduler(0)};
+    struct sched_param scheduling = {0};
+    sched_getparam(0, &scheduling);
+    own.priority = scheduling.sched_priority;
+    sched_getaffinity(0, sizeof own.cpus, own.cpus);
+    for (int i = 0; i < RLIM_NLIMITS; i++)
+        getrlimit(i, &own.limits[i]);
+
+    /* A relay sets these itself, and so do the runtimes of Go and Java. */
+    own.limits[RLIMIT_NOFILE].rlim_cur = 0;
+    own.limits[RLIMIT_CORE] = (struct rlimit){0};
+
+    memset(identity->service, 0, DIGEST_SIZE);
+    if (mix_file(identity->service, "/proc/self", "cgroup") == -ENOMEM ||
+        mix_file(identity->service, "/proc/self", "oom_score_adj") == -ENOMEM)
+        return -ENOMEM;
+    return mix(identity->service, &own, sizeof own);
+}
+
+int identity_derive(struct identity *identity, const struct relay_settings *settings,
+                    const char *certs)
 {
     /* The relay must see the same files and the same monotonic clock as its workers. */
     const uint64_t process[] = {geteuid(), sizeof(void *), namespace_id("/proc/self/ns/mnt"),
                                 namespace_id("/proc/self/ns/time")};
-    struct identity identity = {.name = KHO_VERSION};
-    int error = mix(identity.name, process, sizeof process);
+    struct identity derived = {.name = KHO_VERSION};
+    memcpy(derived.service, identity->service, DIGEST_SIZE);
+    int error = mix(derived.name, process, sizeof process);
     if (error == 0)
-        error = mix(identity.name, settings->pairs, settings->public_len);
+        error = mix(derived.name, derived.service, DIGEST_SIZE);
+    if (error == 0)
+        error = mix(derived.name, settings->pairs, settings->public_len);
     if (error == 0 && certs != NULL)
-        error = mix_file(identity.name, certs, CREDENTIALS_CERTIFICATE);
+        error = mix_file(derived.name, certs, CREDENTIALS_CERTIFICATE);
 
-    memcpy(identity.secret, identity.name, DIGEST_SIZE);
+    memcpy(derived.secret, derived.name, DIGEST_SIZE);
     if (error == 0)
-        error = mix(identity.secret, settings->pairs, settings->len);
+        error = mix(derived.secret, settings->pairs, settings->len);
     if (error == 0 && certs != NULL)
-        error = mix_file(identity.secret, certs, CREDENTIALS_KEY);
+        error = mix_file(derived.secret, certs, CREDENTIALS_KEY);
 
     if (error == 0)
-        *ret_identity = identity;
+        *identity = derived;
     return error;
 }
 
@@ -111,11 +145,12 @@ int rendezvous_connect(const struct identity *identity)
     return socket_open(identity, false);
 }
 
-bool rendezvous_is_own_user(int fd)
+pid_t rendezvous_own_peer(int fd)
 {
     struct ucred peer;
     socklen_t len = sizeof peer;
-    return getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &peer, &len) == 0 && peer.uid == geteuid();
+    bool is_known = getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &peer, &len) == 0;
+    return is_known && peer.uid == geteuid() ? peer.pid : 0;
 }
 
 /* --- Greetings -------------------------------------------------------------------------------- */

@@ -1,9 +1,13 @@
 /* rendezvous.h: how a worker finds its host relay, and how the two recognise each other.
  *
- * An *identity* consists of the user id, the mount and time namespaces, the release, the options
- * and the certificate. Its hash names an abstract Unix socket, so a relay needs no writable
- * directory and leaves no file. Whichever relay binds that name first serves the identity. It
- * frees the name if it loads another certificate, and then serves only the workers that it has.
+ * An *identity* consists of the user id, the mount and time namespaces, the *service*, the release,
+ * the options and the certificate. The service is what else a relay inherits from its first worker,
+ * and what would affect the others: the cgroup, the pid namespace, the priority, the CPU set, the
+ * resource limits and the score for the OOM killer.
+ *
+ * The identity's hash names an abstract Unix socket, so a relay needs no writable directory and
+ * leaves no file. Whichever relay binds that name first serves the identity. It frees the name once
+ * it should get no new workers (server/server.h), and then serves only those that it has.
  *
  * Any process may bind or reach such a name. Each side therefore checks that the other has its own
  * user id, and knows the identity's *secret*, which also depends on the private key:
@@ -20,6 +24,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <sys/types.h>
 
 enum { DIGEST_SIZE = 32, RELAY_SETTINGS_MAX = 32 << 10, RELAY_DETAIL_SIZE = 1024 };
 enum { PASSED_CHANNEL, PASSED_BOARD, PASSED_BELL, PASSED_COUNT };
@@ -33,6 +38,7 @@ struct relay_settings {
 };
 
 struct identity {
+    uint8_t service[DIGEST_SIZE];
     uint8_t name[DIGEST_SIZE];
     uint8_t secret[DIGEST_SIZE];
 };
@@ -56,16 +62,20 @@ struct greeting {
     uint32_t index;
 };
 
-/* Derives this process's identity. `certs` is the certificate directory, or NULL. Returns 0,
- * -ENOMEM, or -errno if the certificate or its key cannot be read. */
-int identity_derive(const struct relay_settings *settings, const char *certs,
-                    struct identity *ret_identity);
+/* Sets `identity->service` to the calling thread's. Returns 0 or -ENOMEM. */
+int identity_derive_service(struct identity *identity);
+/* Derives the name and the secret of this process, for `identity->service`. `certs` is the
+ * certificate directory, or NULL. Returns 0, -ENOMEM, or -errno if the certificate or its key
+ * cannot be read. */
+int identity_derive(struct identity *identity, const struct relay_settings *settings,
+                    const char *certs);
 
 /* These return a non-blocking socket or -errno. Neither waits. */
 int rendezvous_listen(const struct identity *identity);
 int rendezvous_connect(const struct identity *identity);
-/* Returns true if the socket's peer has this process's user id. */
-bool rendezvous_is_own_user(int fd);
+/* Returns the process id of the socket's peer, or 0 unless that has this process's user id and is
+ * visible in its pid namespace. */
+pid_t rendezvous_own_peer(int fd);
 
 /* Sets the greeting's proof for its challenges. Returns false if memory runs out. */
 bool greeting_sign(struct greeting *greeting, const struct identity *identity, bool by_relay);

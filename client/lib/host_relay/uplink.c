@@ -3,11 +3,10 @@
  * If nothing listens on the identity's socket, the worker starts a relay, and connects once that
  * has reported. Several workers may do so at once, and all relays but one then exit.
  *
- * A relay that exits during the greetings causes another attempt. If the name's holder is a
- * stranger, or keeps refusing, the worker starts a relay under a random name. A stranger can thus
- * prevent the sharing, but no call. Certificate files that are missing or do not match may be in
- * the middle of a renewal, and cause another attempt too. Any other failure goes to the caller,
- * with its cause. */
+ * A relay that exits or refuses the worker causes another attempt. So do certificate files that are
+ * missing or do not match, because they may be in the middle of a renewal. After ATTEMPTS_MAX of
+ * them, and after any other failure, the caller gets the cause, and does without a relay. A
+ * stranger who holds the name can thus prevent the sharing, but no call. */
 #include "client/lib/host_relay/uplink.h"
 
 #include <dlfcn.h>
@@ -19,21 +18,31 @@
 #include <sys/auxv.h>
 #include <sys/eventfd.h>
 #include <sys/mman.h>
+#include <sys/resource.h>
 #include <sys/socket.h>
 #include <sys/wait.h>
+#include <time.h>
 #include <unistd.h>
 
+#include <internal/base/quantities.h>
 #include <internal/security/fork_guard.h>
 
 #include "client/lib/base/errno_text.h"
 #include "client/lib/io/os.h"
 
 enum {
-    RETRY_NS = 20 * 1000 * 1000,
-    RENEWAL_RETRY_NS = 100 * 1000 * 1000,
-    REAP_NS = 5 * 1000 * 1000,
-    REFUSALS_MAX = 25
+    RETRY_NS = 20 * MS_NS, /* the pause before the next attempt grows by this much */
+    ATTEMPTS_MAX = 8,
+    REAP_NS = 5 * MS_NS,
+    /* Even a request with a short deadline must allow a relay this time to start. */
+    CONNECT_MIN_NS = 250 * MS_NS,
+    SILENCE_MAX_NS = SECOND_NS
 };
+
+static const char stranger[] =
+    "a stranger holds the socket of the host relay; 'ss -xlp' shows that process";
+static const char refused[] =
+    "the host relay accepts no worker; check its limits on memory and open files";
 
 static const char program_name[] = "kho/kho-relay";
 
@@ -127,30 +136,34 @@ void uplink_close(struct uplink *uplink)
     uplink->fd = -1;
     uplink->state = UPLINK_DOWN;
     fork_guard_leave();
-    uplink->retry_ns = os_now().mono_ns + RETRY_NS;
+    uplink->retry_ns = os_now().mono_ns + RETRY_NS * kho_max(uplink->attempts, 1);
 }
 
-/* Ends an attempt that is worth repeating. REFUSALS_MAX of them give up the proper name. */
-static int retry(struct uplink *uplink, unsigned refusals)
+/* Ends the attempts with an explanation, and returns `error`. */
+static int fail(struct uplink *uplink, int error, const char *detail)
 {
+    snprintf(uplink->detail, sizeof uplink->detail, "%s", detail);
+    uplink->attempts = 0;
     uplink_close(uplink);
-    uplink->refusals += refusals;
-    return 0;
+    return error;
 }
 
-/* Ends an attempt with an explanation. Returns `error`, or 0 if a renewal may have caused it. */
-static int fail(struct uplink *uplink, int error, const char *cause, const char *remedy)
+/* Does the same after a failed system call. */
+static int fail_with_errno(struct uplink *uplink, int error)
 {
-    uplink_close(uplink);
-    if (cause == NULL)
-        cause = errno_description(error);
-    snprintf(uplink->detail, sizeof uplink->detail, "cannot use the host relay %.300s: %.500s%s",
-             uplink->program, cause != NULL ? cause : "unknown error", remedy);
+    const char *cause = errno_description(error);
+    char detail[RELAY_DETAIL_SIZE];
+    snprintf(detail, sizeof detail, "cannot join the host relay: %s",
+             cause != NULL ? cause : "error");
+    return fail(uplink, error, detail);
+}
 
-    uplink->awaits_certs = error == KHO_ECERTFILES;
-    if (!uplink->awaits_certs)
-        return error;
-    uplink->retry_ns = os_now().mono_ns + RENEWAL_RETRY_NS;
+/* Ends an attempt that is worth repeating. Returns 0, or works like fail() if it was the last. */
+static int retry(struct uplink *uplink, int error, const char *detail)
+{
+    if (uplink->attempts >= ATTEMPTS_MAX)
+        return fail(uplink, error, detail);
+    uplink_close(uplink);
     return 0;
 }
 
@@ -236,7 +249,7 @@ static int relay_start(struct uplink *uplink)
 
     int ends[2];
     if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0, ends) != 0)
-        return fail(uplink, -errno, NULL, "");
+        return fail_with_errno(uplink, -errno);
     uplink->fd = ends[0];
     uplink->state = UPLINK_STARTING;
 
@@ -245,7 +258,14 @@ static int relay_start(struct uplink *uplink)
     close(ends[1]);
     if (error == 0)
         return 0;
-    return fail(uplink, error, NULL, "; set the option relay to the path of kho-relay, or to off");
+
+    const char *cause = errno_description(error);
+    char detail[RELAY_DETAIL_SIZE];
+    snprintf(detail, sizeof detail,
+             "cannot start the host relay %.200s: %s; set the option relay to the path of "
+             "kho-relay, or to off",
+             uplink->program, cause != NULL ? cause : "error");
+    return fail(uplink, error, detail);
 }
 
 /* Connects to the relay of `order.identity`. If there is none, it starts one if it may. */
@@ -254,58 +274,91 @@ static int relay_connect(struct uplink *uplink, bool may_start)
     int fd = rendezvous_connect(&uplink->order.identity);
     if (fd == -ECONNREFUSED && may_start)
         return relay_start(uplink);
+    if (fd == -ECONNREFUSED || fd == -EAGAIN)
+        return retry(uplink, fd, refused);
     if (fd < 0)
-        return fd == -ECONNREFUSED || fd == -EAGAIN ? retry(uplink, 1) : fail(uplink, fd, NULL, "");
+        return fail_with_errno(uplink, fd);
 
     uplink->fd = fd;
     uplink->state = UPLINK_GREETING;
-    uplink->awaits_certs = false;
-    return rendezvous_is_own_user(fd) ? 0 : retry(uplink, REFUSALS_MAX);
+    uplink->relay = rendezvous_own_peer(fd);
+    return uplink->relay != 0 ? 0 : fail(uplink, -EACCES, stranger);
+}
+
+/* A relay inherits the limits of one worker, but does the work of all. Returns the name of a limit
+ * at which it could fail calls that the worker alone would not, or NULL. */
+static const char *limit_in_the_way(void)
+{
+    static const struct {
+        int resource;
+        bool is_hard; /* the relay is not bound by the soft limit */
+        rlim_t needed;
+        const char *name;
+    } limits[] = {
+        {RLIMIT_CPU, true, RLIM_INFINITY, "CPU time (ulimit -t, LimitCPU)"},
+        {RLIMIT_AS, false, RLIM_INFINITY, "address space (ulimit -v, LimitAS)"},
+        {RLIMIT_DATA, false, RLIM_INFINITY, "data (ulimit -d, LimitDATA)"},
+        {RLIMIT_FSIZE, false, sizeof(struct channel_memory), "file size (ulimit -f, LimitFSIZE)"},
+        {RLIMIT_NOFILE, true, 256, "open files (ulimit -n, LimitNOFILE)"}};
+
+    for (size_t i = 0; i < KHO_COUNT_OF(limits); i++) {
+        struct rlimit limit;
+        if (getrlimit(limits[i].resource, &limit) == 0 &&
+            (limits[i].is_hard ? limit.rlim_max : limit.rlim_cur) < limits[i].needed)
+            return limits[i].name;
+    }
+    return NULL;
 }
 
 static int advance_down(struct uplink *uplink)
 {
+    if (uplink->attempts++ == 0)
+        uplink->began_ns = os_now().mono_ns;
+
+    const char *limit = limit_in_the_way();
+    if (limit != NULL) {
+        char detail[RELAY_DETAIL_SIZE];
+        snprintf(detail, sizeof detail,
+                 "a host relay would have to serve all workers within this one's limit on %s; "
+                 "remove that limit, or set the option relay to off",
+                 limit);
+        return fail(uplink, -EPERM, detail);
+    }
+
     /* The identity follows the files, so that the workers meet again after a renewal. */
     struct identity *identity = &uplink->order.identity;
     const char *certs = uplink->certs[0] != '\0' ? uplink->certs : NULL;
-    int error = identity_derive(&uplink->order.settings, certs, identity);
-    if (error == -ENOMEM)
-        return fail(uplink, error, NULL, "");
+    int error = identity_derive_service(identity);
+    if (error == 0)
+        error = identity_derive(identity, &uplink->order.settings, certs);
+    if (error == -ENOMEM || error == -EMFILE)
+        return fail_with_errno(uplink, error);
     if (error != 0)
-        return fail(uplink, KHO_ECERTFILES, errno_description(error),
-                    "; the certificate and its key must stay readable for this process");
-
-    if (uplink->refusals >= 2 * REFUSALS_MAX) {
-        uplink->refusals = 0;
-        return fail(uplink, -ECONNREFUSED, "it accepts no worker",
-                    "; check its limits on memory and open files");
-    }
-    uplink->is_private = uplink->refusals >= REFUSALS_MAX;
-    if (uplink->is_private)
-        os_entropy(identity->name, sizeof identity->name);
+        return retry(uplink, KHO_ECERTFILES,
+                     "for a host relay, the certificate and its key must stay readable");
     return relay_connect(uplink, true);
 }
 
 static int advance_starting(struct uplink *uplink)
 {
     struct relay_report report;
+    char detail[RELAY_DETAIL_SIZE];
     ssize_t len = recv(uplink->fd, &report, sizeof report, 0);
     if (len < 0 && errno == EAGAIN)
         return 0;
 
     /* A relay may have been killed just now, so one silent exit proves nothing. */
-    if (len != sizeof report && uplink->refusals < 3)
-        return retry(uplink, 1);
-    if (len != sizeof report) {
-        uplink->refusals = 0;
-        return fail(uplink, -ENOEXEC, "it exits at once", "; run it to see why");
+    if (len != sizeof report)
+        report = (struct relay_report){-ENOEXEC, "it exits at once; run it to see why"};
+    if (report.error == 0 || report.error == -EADDRINUSE) {
+        uplink_close(uplink);
+        return relay_connect(uplink, false);
     }
 
-    report.detail[sizeof report.detail - 1] = '\0';
-    if (report.error != 0 && report.error != -EADDRINUSE)
-        return fail(uplink, report.error, report.detail, "");
-    uplink_close(uplink);
-    return relay_connect(uplink, false);
+    snprintf(detail, sizeof detail, "cannot start the host relay %.200s: %.700s", uplink->program,
+             report.detail);
+    bool may_pass = len != sizeof report || report.error == KHO_ECERTFILES;
+    return may_pass ? retry(uplink, report.error, detail) : fail(uplink, report.error, detail);
 }
 
 /* --- The greetings ---------------------------------------------------------------------------- */
@@ -315,8 +368,8 @@ static int greeting_failed(struct uplink *uplink, int error)
     if (error == -EAGAIN)
         return 0;
     if (error == -EMFILE)
-        return fail(uplink, error, NULL, "");
-    return retry(uplink, error == -EPROTO ? REFUSALS_MAX : 1);
+        return fail_with_errno(uplink, error);
+    return error == -EPROTO ? fail(uplink, error, stranger) : retry(uplink, error, refused);
 }
 
 static int advance_greeting(struct uplink *uplink)
@@ -328,27 +381,29 @@ static int advance_greeting(struct uplink *uplink)
 
     os_entropy(greeting->worker_challenge, DIGEST_SIZE);
     if (!greeting_sign(greeting, &uplink->order.identity, false))
-        return fail(uplink, -ENOMEM, NULL, "");
+        return fail_with_errno(uplink, -ENOMEM);
     uplink->state = UPLINK_PROVING;
-    return greeting_send(uplink->fd, greeting, NULL) == 0 ? 0 : retry(uplink, 1);
+    error = greeting_send(uplink->fd, greeting, NULL);
+    return error == 0 ? 0 : retry(uplink, error, refused);
 }
 
 static int channel_attach(struct uplink *uplink, const int *fds, const struct kho_heap *heap)
 {
     struct channel_memory *memory = shared_memory_map(fds[PASSED_CHANNEL], sizeof *memory, false);
     if (memory == NULL)
-        return fail(uplink, -errno, NULL, "");
+        return fail_with_errno(uplink, -errno);
     channel_init(&uplink->channel, memory, false, heap);
 
     uplink->board = shared_memory_map(fds[PASSED_BOARD], sizeof *uplink->board, true);
     if (uplink->board == NULL) {
         int error = -errno;
         channel_fini(&uplink->channel);
-        return fail(uplink, error, NULL, "");
+        return fail_with_errno(uplink, error);
     }
 
     uplink->bell = fds[PASSED_BELL];
-    uplink->rung = uplink->refusals = 0;
+    uplink->rung = uplink->attempts = 0;
+    uplink->probed_cpu_ns = 0;
     uplink->state = UPLINK_UP;
     return 0;
 }
@@ -366,7 +421,7 @@ static int advance_proving(struct uplink *uplink, const struct kho_heap *heap)
     uplink->greeting.index = response.index % WORKERS_MAX;
     error = greeting_is_signed(&uplink->greeting, &uplink->order.identity, true)
                 ? channel_attach(uplink, fds, heap)
-                : retry(uplink, REFUSALS_MAX);
+                : fail(uplink, -EACCES, stranger);
 
     close(fds[PASSED_CHANNEL]);
     close(fds[PASSED_BOARD]);
@@ -398,6 +453,42 @@ int uplink_advance(struct uplink *uplink, const struct kho_heap *heap)
     int error = advance(uplink, heap);
     fork_guard_leave();
     return error;
+}
+
+/* Returns for how long a relay that has been woken has not run. Its CPU time shows that without any
+ * work of its own. */
+static uint64_t silence_ns(struct uplink *uplink, uint64_t now_ns)
+{
+    clockid_t clock;
+    struct timespec used;
+    if (clock_getcpuclockid(uplink->relay, &clock) != 0 || clock_gettime(clock, &used) != 0)
+        return 0; /* it has exited, which the socket will show */
+
+    uint64_t cpu_ns = (uint64_t)used.tv_sec * SECOND_NS + (uint64_t)used.tv_nsec;
+    if (cpu_ns != uplink->probed_cpu_ns) {
+        uplink->probed_cpu_ns = cpu_ns;
+        uplink->probed_ns = now_ns;
+    }
+    eventfd_write(uplink->bell, 1);
+    return now_ns - uplink->probed_ns;
+}
+
+bool uplink_is_stuck(struct uplink *uplink, uint64_t now_ns)
+{
+    bool is_up = uplink->state == UPLINK_UP;
+    if (is_up && silence_ns(uplink, now_ns) < SILENCE_MAX_NS)
+        return false;
+    if (!is_up && (uplink->attempts == 0 || now_ns < uplink->began_ns + CONNECT_MIN_NS))
+        return false;
+
+    if (uplink->state >= UPLINK_GREETING)
+        snprintf(uplink->detail, sizeof uplink->detail,
+                 "the host relay with the pid %ld does not respond; it may be stopped or starved",
+                 (long)uplink->relay);
+    else
+        snprintf(uplink->detail, sizeof uplink->detail,
+                 "the host relay %.200s has not started in time", uplink->program);
+    return true;
 }
 
 /* --- While connected -------------------------------------------------------------------------- */

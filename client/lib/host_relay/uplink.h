@@ -25,17 +25,19 @@ struct uplink {
     uint64_t retry_ns;
     /* The child that forks the relay and exits, or 0 once it has been reaped. */
     pid_t starter;
-    unsigned refusals; /* the attempts in a row in which the name's holder was of no use */
-    bool is_private;   /* the relay has a random name, because a stranger holds the proper one */
-    bool awaits_certs; /* the latest attempt has failed with KHO_ECERTFILES, as `detail` explains */
+    unsigned attempts; /* those that have begun since the last success or error */
+    uint64_t began_ns; /* when the first of them began */
+    pid_t relay;       /* from UPLINK_GREETING on */
     struct greeting greeting;
-    char detail[RELAY_DETAIL_SIZE]; /* explains the latest error of uplink_advance() */
+    char detail[RELAY_DETAIL_SIZE]; /* a sentence on why the relay is of no use */
 
     /* These are valid in UPLINK_UP. */
     struct channel channel;
     const struct board *board;
     int bell;
     uint32_t rung; /* the relay's sleep for which the bell was last rung */
+    /* The relay's CPU time when uplink_is_stuck() last woke it, and when that was. */
+    uint64_t probed_cpu_ns, probed_ns;
 };
 
 /* `relay` is the option of that name: "on", or the path of the relay's program. Returns 0 or
@@ -50,6 +52,11 @@ void uplink_close(struct uplink *uplink);
 /* Takes the next step towards UPLINK_UP. Returns 0, even if an attempt has failed that is worth
  * repeating. Returns an error, and sets `detail`, if no relay can be started or used. */
 int uplink_advance(struct uplink *uplink, const struct kho_heap *heap);
+
+/* Call this regularly while a request is slow. Returns true, and sets `detail`, if connecting takes
+ * too long, or if the relay has not run at all for a second, although this function has woken it. A
+ * relay that is only busy, or that waits for the nodes, is not stuck. */
+bool uplink_is_stuck(struct uplink *uplink, uint64_t now_ns);
 
 /* Reaps the starter if it has exited. Returns when to call this again, or UINT64_MAX. */
 uint64_t uplink_reap(struct uplink *uplink);

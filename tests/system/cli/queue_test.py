@@ -14,6 +14,8 @@ pytestmark = pytest.mark.threads
 def run_story(clusters, client_mode):
     cluster = clusters.local()
     os.environ["KHO_CERTS"] = cluster.admin  # The program creates its collections.
+    if client_mode:  # The program has the static library, which would look for an installed relay.
+        os.environ["KHO_RELAY"] = f"{BIN}/../lib/kho/kho-relay"
     pids = [str(cluster.pid(name)) for name in cluster.names]
     program = os.path.join(BIN, "system_queue")
     return lambda story: say(run(program, cluster.seeds(), story, *pids, within=120).text)

@@ -9,11 +9,9 @@ import contextlib
 import ctypes
 import os
 import re
-import shutil
 import signal
 import socket
 import subprocess
-import sys
 from pathlib import Path
 from unittest import mock
 
@@ -21,65 +19,13 @@ import pytest
 
 import raw_objects
 from harness import BIN, add_cleanup, path, pause, run, start_subprocess, wait_for
+from relay_workers import error_of, has_fallen_back, is_free, program, relay_of, socket_name
 
 pytestmark = [pytest.mark.unsanitized, pytest.mark.usefixtures("no_stalls")]
 
 kho = raw_objects.binding()
 GREETING_SIZE = 100
 HOUR_MS = 3600000
-
-
-@pytest.fixture(scope="module")
-def cluster(clusters):
-    return clusters.local()
-
-
-@pytest.fixture
-def connect(cluster, host_relays):
-    """Opens a worker. The environment lets other Python processes do so too."""
-    os.environ.update(KHO_LIBRARY=f"{BIN}/../lib/libkho.so.1", KHO_CLUSTER=cluster.seeds(), **cluster.as_service(),
-                      PYTHONPATH=os.path.dirname(kho.__path__[0]), PYTHONDONTWRITEBYTECODE="1")
-
-    def open_worker(**options):
-        client = kho.connect(**{"deadline_ms": 60000} | options)
-        add_cleanup(client.close, before_processes=True)
-        return client
-    return open_worker
-
-
-@pytest.fixture
-def collection(cluster, request):
-    """A new collection that the service may use."""
-    name = re.sub("[^a-z]", "", request.node.name)[:32]
-    with mock.patch.dict(os.environ, KHO_CERTS=cluster.admin):
-        cluster.kho("collection", "create", name)
-        cluster.admit(name)
-    return name
-
-
-def program(code):
-    return sys.executable, "-c", "import kho, os, signal\nclient = kho.connect(deadline_ms=60000)\n" + code
-
-
-def relay_of(client):
-    return client.counters()["relay.pid"]
-
-
-def error_of(call, *args, **options):
-    with pytest.raises(kho.Error) as raised:
-        call(*args, **options)
-    return raised.value
-
-
-def socket_name(pid):
-    """Returns the abstract address on which a relay listens."""
-    targets = set()
-    for fd in Path(f"/proc/{pid}/fd").iterdir():
-        with contextlib.suppress(FileNotFoundError):  # The relay closes other descriptors meanwhile.
-            targets.add(os.readlink(fd))
-    rows = (line.split() for line in Path(f"/proc/{pid}/net/unix").read_text().splitlines())
-    name, = {row[7] for row in rows if f"socket:[{row[6]}]" in targets and row[7:]}
-    return "\0" + name[1:]
 
 
 @contextlib.contextmanager
@@ -126,18 +72,6 @@ assert [os.wait()[1] for _ in range(6)] == [0] * 6"""))
     assert len(result.out.split()) == 6 and len(set(result.out.split())) == 1
 
 
-def test_sigterm_lets_the_workers_finish(connect, host_relays):
-    client = connect()
-    pid = relay_of(client)
-    for number in signal.SIGHUP, signal.SIGTERM:
-        os.kill(pid, number)
-    client.put("records", "key", "value")
-    assert relay_of(client) == pid
-
-    client.close()
-    wait_for("the relay exits", lambda: not host_relays.pids())
-
-
 @pytest.mark.slow
 def test_idle_relay_exits(connect, host_relays):
     connect().close()
@@ -145,12 +79,9 @@ def test_idle_relay_exits(connect, host_relays):
     wait_for("the relay exits", lambda: not host_relays.pids(), 60)
 
 
-def test_call_fails_with_the_reason_why_no_relay_starts(connect):
-    absent = error_of(connect, relay=path("absent"))
-    assert absent.name == "ENOENT" and path("absent") in absent.detail and "the option relay" in absent.detail
-    assert "exits at once" in error_of(connect, relay="/bin/true").detail
+def test_option_is_checked_and_wins_over_the_environment(connect):
     assert "absolute path" in error_of(connect, relay="yes").detail
-    assert "relay.pid" not in connect(relay="off").counters(), "the option wins over the environment"
+    assert not {"relay.pid", "relay.not_shared"} & connect(relay="off").counters().keys()
 
 
 # --- Isolation ---
@@ -205,7 +136,7 @@ def test_worker_sends_no_call_to_a_process_that_poses_as_its_relay(connect, host
                 socket.send_fds(connection, [proof], [channel.fileno()] * 3)
                 assert connection.recv(GREETING_SIZE) == b""
         put.result()
-    assert socket_name(relay_of(client)) != name
+    assert has_fallen_back(client)
 
 
 def test_worker_maps_only_its_own_channel_and_no_value_stays_there(connect):
@@ -233,7 +164,6 @@ def test_stopped_relay_keeps_no_call_beyond_its_deadline_and_applies_none_later(
     late = error_of(client.put, collection, "key", bytes(1 << 20), timeout=0.1)
     assert late.name == "EDEADLINE" and "host relay" in late.detail
     assert error_of(client.get, collection, "key", timeout=0.1).name == "EDEADLINE"
-    assert error_of(connect, timeout=0.1, deadline_ms=HOUR_MS).name == "EDEADLINE"
 
     host_relays.signal(signal.SIGCONT)
     client.flush()
@@ -358,29 +288,30 @@ asyncio.run(main())"""), stderr=subprocess.STDOUT)
     assert client.get(collection, "key") == b"value"
 
 
-def test_call_is_repeated_in_only_three_more_relays(connect, host_relays, cluster):
+def test_call_that_outlives_four_relays_ends_in_a_client_of_its_own(connect, host_relays, cluster):
     """The stopped nodes keep the get in flight. A call for counters follows it through the channel."""
     async def story():
         async with await kho.connect_async(deadline_ms=60000) as client:
             pause(*pids)
             try:
-                get = asyncio.ensure_future(client.get("records", "key"))
+                get = asyncio.ensure_future(client.get("records", "absent"))
                 await asyncio.sleep(0)
                 for _ in range(4):
-                    await client.counters()
+                    assert (await client.counters())["relay.not_shared"] == 0
                     assert not get.done()
                     host_relays.kill()
-                with pytest.raises(kho.Error, match="relay has exited"):
-                    await get
+                assert (await client.counters())["relay.not_shared"] == 1
             finally:
                 for pid in pids:
                     os.kill(pid, signal.SIGCONT)
+            assert await get is None
 
     pids = [node["pid"] for node in cluster.local_status().values()]
     asyncio.run(story())
 
 
-def test_stopped_reader_gets_one_large_response_at_a_time(connect, collection):
+def test_stopped_reader_gets_no_more_than_its_budget(connect, collection):
+    """Each first part has two keys, whose values might have 16 MiB. The budget allows two such parts."""
     client = connect()
     relay = relay_of(client)
     client.put_batch(collection, {b"%d" % number: os.urandom(1 << 20) for number in range(2)})
@@ -398,24 +329,21 @@ asyncio.run(main())"""), stderr=subprocess.STDOUT)
     assert os.WIFSTOPPED(os.waitpid(greedy.pid, os.WUNTRACED)[1])
     os.kill(relay, signal.SIGCONT)
 
-    wait_for("the relay has a response", lambda: client.counters()["get.found"] >= 2)
+    wait_for("the relay has a response", lambda: client.counters()["get.found"] >= 4)
     assert client.get(collection, "absent") is None
-    assert client.counters()["get.found"] == 2
+    assert client.counters()["get.found"] == 4
     greedy.send_signal(signal.SIGCONT)
     assert greedy.wait() == 0
     assert client.counters()["get.found"] == 8
 
 
-def test_slow_start_keeps_no_call_beyond_its_deadline_and_leaves_no_child(connect):
+def test_slow_start_fails_no_call_and_leaves_no_child(connect):
     script = Path(path("slow"))
     script.write_text("#!/bin/sh\nexec sleep 100\n")  # This outlasts the patience of run().
     script.chmod(0o755)
     run(*program(f"""
-try:
-    kho.connect(relay={str(script)!r}, timeout=0.1)
-    raise AssertionError('connected')
-except kho.Error as error:
-    assert error.name == 'EDEADLINE', error
+with kho.connect(relay={str(script)!r}) as own:
+    assert own.counters()['relay.not_shared'] == 1
 client.close()
 try:
     raise AssertionError(os.waitpid(-1, os.WNOHANG))
@@ -446,11 +374,6 @@ os.kill(os.getpid(), signal.SIGKILL)"""), stdin=subprocess.PIPE) as parent:
 
 # --- Renewals ---
 
-@pytest.fixture
-def certs(cluster):
-    return Path(shutil.copytree(cluster.service, path("certs")))
-
-
 def test_relay_admits_nobody_after_it_has_reloaded_its_certificate(connect, certs):
     client = connect(certs=str(certs))
     relay = relay_of(client)
@@ -460,8 +383,7 @@ def test_relay_admits_nobody_after_it_has_reloaded_its_certificate(connect, cert
 
     def is_closed():
         client.put("records", "key", "value")
-        with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as probe:
-            return probe.connect_ex(name) != 0
+        return is_free(name)
 
     wait_for("the relay frees its name", is_closed)
     assert relay_of(connect(certs=str(certs))) != relay == relay_of(client)
@@ -475,15 +397,3 @@ exec '{BIN}/../lib/kho/kho-relay'
 """)
     script.chmod(0o755)
     assert relay_of(connect(certs=str(certs), relay=str(script))) == relay_of(connect(certs=str(certs)))
-
-
-def test_calls_wait_for_a_missing_key_until_their_deadlines(connect, host_relays, certs):
-    client = connect(certs=str(certs))
-    (certs / "key.pem").rename(certs / "absent")
-    host_relays.kill()
-    with concurrent.futures.ThreadPoolExecutor() as pool:
-        patient = pool.submit(client.get, "records", "absent")
-        hasty = error_of(client.get, "records", "absent", timeout=0.3)
-        (certs / "absent").rename(certs / "key.pem")
-        assert patient.result() is None
-    assert hasty.name == "ECERTFILES" and "must stay readable" in hasty.detail

@@ -50,6 +50,15 @@ static void core_dumps_disable(void)
 /* Returns 0 or -errno, and only in the detached process. */
 static int detach(void)
 {
+    /* An admin may send any signal to all processes of a service, so none but those of a crash may
+     * end the relay. The server reads them from a descriptor. */
+    sigset_t signals;
+    sigfillset(&signals);
+    for (const int *crash = (const int[]){SIGSEGV, SIGBUS, SIGILL, SIGFPE, SIGABRT, 0}; *crash != 0;
+         crash++)
+        sigdelset(&signals, *crash);
+    sigprocmask(SIG_SETMASK, &signals, NULL);
+
     pid_t child = fork();
     if (child > 0)
         _exit(0);
@@ -62,14 +71,6 @@ static int detach(void)
     descriptors_close();
     if (open("/dev/null", O_RDWR) != STDOUT_FILENO || dup(STDOUT_FILENO) != STDERR_FILENO)
         return -errno;
-
-    /* A reload may send SIGHUP to all processes of a service. The starting thread has blocked all
-     * signals. */
-    sigset_t none;
-    signal(SIGHUP, SIG_IGN);
-    signal(SIGPIPE, SIG_IGN);
-    sigemptyset(&none);
-    sigprocmask(SIG_SETMASK, &none, NULL);
 
     core_dumps_disable();
 
@@ -99,11 +100,11 @@ static const char *options_import(struct kho_options *options, struct relay_sett
 }
 
 /* Returns true if this process has the order's identity. The secrets tell, because they depend on
- * all of it, whereas the order's name may be random. */
+ * all of it. The service is the order's, because this process has changed its own limits. */
 static bool identity_is_current(const struct relay_order *order, const char *certs)
 {
-    struct identity own;
-    bool is_current = identity_derive(&order->settings, certs, &own) == 0 &&
+    struct identity own = order->identity;
+    bool is_current = identity_derive(&own, &order->settings, certs) == 0 &&
                       memcmp(own.secret, order->identity.secret, sizeof own.secret) == 0;
     explicit_bzero(&own, sizeof own);
     return is_current;

@@ -10,9 +10,9 @@
  * serve it. It then recovers as from the relay's death. The calls of a worker that has gone are
  * cancelled.
  *
- * A small get can have a huge response. A worker's gets are therefore held back while it has unread
- * responses, or while those in flight are expected to exceed a budget. One get may be of any size.
- */
+ * A small get can have a huge response, so each comes with a limit per value (api/queue_parts.h). A
+ * worker's gets are held back while it has unread responses, or while their limits would exceed
+ * GET_BYTES_MAX. A page of a listing with values counts as a get of the page's usual limit. */
 #include "client/lib/host_relay/server/server.h"
 
 #include <errno.h>
@@ -20,6 +20,8 @@
 #include <sys/eventfd.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
+#include <sys/resource.h>
+#include <sys/signalfd.h>
 #include <sys/socket.h>
 #include <time.h>
 #include <unistd.h>
@@ -28,6 +30,7 @@
 #include "client/lib/api/queue_internal.h"
 #include "client/lib/base/context.h"
 #include "client/lib/host_relay/message.h"
+#include "client/lib/rpc/cause.h"
 
 enum {
     IDLE_MS = 10000, /* long enough for a service to replace all of its workers */
@@ -39,8 +42,8 @@ enum {
     /* A worker that keeps its own limit has only a few large requests beyond these bytes. */
     GREEDY_BYTES = 4 * WORKER_BYTES_MAX,
     GREEDY_CALLS = 16,
-    GET_BYTES_MAX = 64 << 20,    /* the budget for the responses to a worker's gets in flight */
-    FIRST_RECORD_BYTES = 1 << 20 /* the size that is expected until a worker has read a record */
+    PAGE_BYTES = 4 << 20, /* a page ends after the record that reaches this size (scan/list.c) */
+    FILES_PER_WORKER = 4  /* the other descriptors are for the connections to the nodes */
 };
 
 struct worker {
@@ -54,8 +57,8 @@ struct worker {
     struct queue calls;     /* those that the queue has */
     struct queue held_gets; /* those that wait for the budget */
     uint64_t call_count, call_bytes; /* of both lists */
-    uint64_t get_records;            /* in the gets among `calls` */
-    uint64_t record_bytes;           /* the expected size of each */
+    uint64_t get_bytes;              /* what the gets among `calls` may return */
+    bool knows_cluster;              /* the nodes have served one of its calls */
     /* The client reports an abandoned write to only one flush, so each worker has its own count. */
     uint64_t writes, flushed_writes, abandoned_reported;
 };
@@ -67,7 +70,7 @@ struct relayed_call {
     struct frame *frame;            /* has the values, which the queue borrows */
     struct worker_message *message; /* lies in the frame */
     uint64_t id, tag;
-    uint64_t get_records;                /* its part of the worker's */
+    uint64_t get_bytes;                  /* its part of the worker's */
     uint64_t writes, abandoned_reported; /* the worker's, when the call began */
     uint32_t slots[];                    /* for a write, the journal's slot of each record */
 };
@@ -77,15 +80,15 @@ struct server {
     struct identity identity;
     struct board *board;
     int listener; /* -1 once the server admits no more workers */
-    int board_fd, bell;
-    uv_poll_t listener_poll, bell_poll;
+    int board_fd, bell, signals;
+    uv_poll_t listener_poll, bell_poll, signal_poll;
     uv_prepare_t before_poll;
     uv_check_t after_poll;
     uv_idle_t busy; /* keeps the poll from blocking */
     uv_timer_t idle_timer;
-    uv_signal_t signals[2];
     uint64_t idle_ms;
     uint32_t sleeps, serial;
+    uint32_t workers_max;
     uint32_t worker_count, worker_end; /* no worker has an index at or above `worker_end` */
     struct worker *workers[WORKERS_MAX];
 };
@@ -102,14 +105,16 @@ static struct relayed_call *call_of(uint64_t tag)
 
 /* --- A worker's end --------------------------------------------------------------------------- */
 
-static void on_listener(uv_poll_t *poll, int status, int events);
 static void on_idle_timer(uv_timer_t *timer);
 static void call_refuse(struct relayed_call *call, int status);
 
 static void worker_free_if_done(struct worker *worker)
 {
-    if (worker->fd < 0 && worker->call_count == 0)
-        free(worker);
+    if (worker->fd >= 0 || worker->call_count > 0)
+        return;
+    KHO_ASSERT(worker->call_bytes == 0 && worker->get_bytes == 0);
+    KHO_ASSERT(queue_empty(&worker->calls) && queue_empty(&worker->held_gets));
+    free(worker);
 }
 
 static void on_worker_closed(uv_handle_t *handle)
@@ -138,14 +143,15 @@ static void worker_close(struct worker *worker)
     queue_thread_work(q);
     queue_thread_close_scans(q, (uint64_t)worker->serial << 32, UINT32_MAX);
 
+    KHO_ASSERT(server->workers[worker->index] == worker && server->worker_count > 0);
     server->workers[worker->index] = NULL;
     while (server->worker_end > 0 && server->workers[server->worker_end - 1] == NULL)
         server->worker_end--;
-    if (server->listener >= 0)
-        uv_poll_start(&server->listener_poll, UV_READABLE, on_listener);
     if (--server->worker_count == 0)
         uv_timer_start(&server->idle_timer, on_idle_timer, server->idle_ms, 0);
 }
+
+/* --- Retiring --------------------------------------------------------------------------------- */
 
 /* Frees the identity's name, and admits nobody from now on. Repeating it is safe. */
 static void listener_close(struct server *server)
@@ -159,6 +165,74 @@ static void listener_close(struct server *server)
     for (uint32_t i = 0; i < server->worker_end; i++)
         if (server->workers[i] != NULL && server->workers[i]->channel.memory == NULL)
             worker_close(server->workers[i]);
+}
+
+/* Makes the server exit as soon as it has no worker. */
+static void server_stop_idling(struct server *server)
+{
+    server->idle_ms = 0;
+    if (server->worker_count == 0)
+        uv_timer_start(&server->idle_timer, on_idle_timer, 0, 0);
+}
+
+static void server_retire(struct server *server)
+{
+    if (server->listener < 0)
+        return;
+    listener_close(server);
+    server_stop_idling(server);
+}
+
+/* The nodes of the client's map, by their state. */
+struct node_counts {
+    uint32_t connected, unreachable;
+    uint32_t foreign; /* those of the unreachable ones at whose address another cluster responds */
+};
+
+static struct node_counts nodes_count(const struct server *server)
+{
+    const struct client *core = server->queue->thread.client->core;
+    struct node_counts counts = {0};
+    for (uint32_t i = 0; i < core->endpoint_count; i++) {
+        int cause = endpoint_unavailable_cause(core, core->endpoints[i]);
+        counts.connected += endpoint_connected(core->endpoints[i]);
+        counts.unreachable += cause != 0;
+        counts.foreign += cause == KHO_ECLUSTER;
+    }
+    return counts;
+}
+
+/* One address may have passed to another cluster while this one lives on. */
+static bool cluster_is_replaced(struct node_counts counts)
+{
+    return counts.foreign > counts.connected;
+}
+
+static bool operation_needs_nodes(int operation)
+{
+    return operation != KHO_OP_CONNECT && operation != KHO_OP_COUNTERS &&
+           operation != KHO_OP_FLUSH && operation != KHO_OP_COLLECTIONS &&
+           operation != KHO_OP_COLLECTIONS_GRANTED;
+}
+
+/* Retires the server if a call has failed because the cluster was replaced. A worker that has used
+ * the old cluster stays, and fails as its own client would. Any other has only inherited the old
+ * map, so it is disconnected, and repeats its calls in a new relay. */
+static void cluster_check(struct worker *worker, const struct kho_completion *completion)
+{
+    int status = completion->status > 0 ? completion->records[0].status : completion->status;
+    if (worker->knows_cluster && status != KHO_EUNAVAILABLE && status != KHO_ECLUSTER)
+        return;
+    if (status == 0 || status == KHO_ENOTFOUND) {
+        worker->knows_cluster = operation_needs_nodes(completion->operation);
+        return;
+    }
+
+    if (worker->channel.memory == NULL || !cluster_is_replaced(nodes_count(worker->server)))
+        return;
+    server_retire(worker->server);
+    if (!worker->knows_cluster)
+        worker_close(worker);
 }
 
 /* --- Responses -------------------------------------------------------------------------------- */
@@ -176,7 +250,8 @@ static void worker_send(struct worker *worker, const struct relay_message *messa
 
 static void counters_extend(const struct server *server, struct kho_completion *completion)
 {
-    const struct kho_counter own[] = {{"relay.pid", (uint64_t)getpid()},
+    const struct kho_counter own[] = {{"relay.not_shared", 0},
+                                      {"relay.pid", (uint64_t)getpid()},
                                       {"relay.workers", server->worker_count}};
     size_t size = completion->count * sizeof *own;
     struct kho_counter *all =
@@ -201,13 +276,22 @@ static int flush_status(const struct relayed_call *call)
     return KHO_EUNAVAILABLE;
 }
 
-/* Learns from the response to a get. The expected size rises at once, and falls gradually. */
-static void record_bytes_update(struct worker *worker, const struct kho_completion *completion)
+/* Takes back what the client has counted only because a call comes in parts: each further part as a
+ * call, and each value that was cut off as a failure. */
+static void counters_correct(const struct relayed_call *call,
+                             const struct kho_completion *completion)
 {
-    uint64_t bytes = 0;
-    for (size_t i = 0; i < completion->count; i++)
-        bytes += completion->records[i].value_len;
-    worker->record_bytes = kho_max(bytes / completion->count, worker->record_bytes / 2);
+    const struct worker_message *message = call->message;
+    struct client *core = call->worker->server->queue->thread.client->core;
+    if (completion->operation > KHO_OP_GET || completion->count == 0)
+        return;
+
+    struct verb_observations *verb = &core->observed.verbs[completion->operation - KHO_OP_PUT];
+    verb->calls -= message->continues != 0;
+    for (size_t i = 0; completion->status > 0 && i < completion->count; i++)
+        if (completion->operation == KHO_OP_GET && completion->records[i].status == KHO_EVALUESIZE)
+            verb->records[READ_FAILED] -=
+                message->request.items[i].value_len == message->value_len_max;
 }
 
 static void call_respond(struct relayed_call *call, struct kho_completion *completion)
@@ -218,15 +302,16 @@ static void call_respond(struct relayed_call *call, struct kho_completion *compl
     if (completion->operation == KHO_OP_FLUSH &&
         (completion->status == 0 || completion->status == KHO_EUNAVAILABLE))
         completion->status = flush_status(call);
-    if (completion->operation == KHO_OP_GET && completion->count > 0)
-        record_bytes_update(worker, completion);
+    if (call->message->continues != 0 || completion->status > 0)
+        counters_correct(call, completion);
 
     /* A failure to send closes the worker, which must not find this call any more. */
     queue_remove(&call->link);
     completion->tag = call->tag;
     worker_send(worker, &(struct relay_message){.id = call->id, .completion = *completion});
 
-    worker->get_records -= call->get_records;
+    KHO_ASSERT(worker->call_count > 0 && worker->get_bytes >= call->get_bytes);
+    worker->get_bytes -= call->get_bytes;
     worker->call_count--;
     worker->call_bytes -= call->frame->len;
     free(call->frame);
@@ -248,7 +333,7 @@ static void event_broadcast(struct server *server, const struct kho_completion *
 {
     /* The secret proves only the old key, which must not give access to the new certificate. */
     if (strcmp(completion->event->code, "certificate_reloaded") == 0)
-        listener_close(server);
+        server_retire(server);
 
     for (uint32_t i = 0; i < server->worker_end; i++) {
         struct worker *worker = server->workers[i];
@@ -264,10 +349,13 @@ static void completions_forward(struct server *server)
     for (int count = TAKE_MAX; count == TAKE_MAX;) {
         count = kho_queue_take(server->queue, completions, TAKE_MAX, 0);
         for (int i = 0; i < count; i++) {
-            if (completions[i].operation == KHO_OP_EVENT)
+            if (completions[i].operation == KHO_OP_EVENT) {
                 event_broadcast(server, &completions[i]);
-            else
-                call_respond(call_of(completions[i].tag), &completions[i]);
+            } else {
+                struct relayed_call *call = call_of(completions[i].tag);
+                cluster_check(call->worker, &completions[i]);
+                call_respond(call, &completions[i]);
+            }
             kho_completions_release(&completions[i], 1);
         }
     }
@@ -307,6 +395,7 @@ static bool may_propose(void *context, uint32_t index, const struct kho_result *
 {
     const struct ticket *ticket = ((struct callback *)context)->arg;
     struct relayed_call *call = call_of(ticket->tag);
+    KHO_ASSERT(request_is_write(&call->message->request) && index < call->message->request.count);
     return journal_write(&call->worker->channel, call->slots[index], call->id, doubt);
 }
 
@@ -336,16 +425,47 @@ static void call_launch(struct relayed_call *call)
         call_refuse(call, status);
 }
 
+/* Applies a get's limit to its items. Returns false if it has none, or is larger than a part. */
+static bool get_limit(struct worker_message *message)
+{
+    struct kho_item *items = (struct kho_item *)message->request.items;
+    size_t count = items != NULL ? message->request.count : 0;
+    for (size_t i = 0; i < count; i++) {
+        bool is_lower = items[i].value == NULL && items[i].value_len != 0 &&
+                        items[i].value_len < message->value_len_max;
+        items[i].value = NULL;
+        if (!is_lower)
+            items[i].value_len = message->value_len_max;
+    }
+
+    uint64_t bytes = (uint64_t)count * message->value_len_max;
+    return bytes > 0 && bytes <= PART_BYTES_MAX;
+}
+
+/* Returns the part of its worker's budget that a request takes. */
+static uint64_t get_bytes_of(const struct worker_message *message)
+{
+    const struct kho_request *request = &message->request;
+    if (request->operation == KHO_OP_GET)
+        return (uint64_t)request->count * message->value_len_max;
+    bool is_listing = request->operation == KHO_OP_LIST || request->operation == KHO_OP_LIST_GROUP;
+    return is_listing && (request->flags & KHO_REQUEST_WITH_VALUES) != 0 ? PAGE_BYTES : 0;
+}
+
 /* Submits the held gets that the budget allows. Returns true if there were any. */
 static bool gets_release(struct worker *worker)
 {
     bool has_released = false;
-    while (!queue_empty(&worker->held_gets) && queue_empty(&worker->channel.outbox) &&
-           worker->get_records * worker->record_bytes < GET_BYTES_MAX) {
+    while (!queue_empty(&worker->held_gets) && queue_empty(&worker->channel.outbox)) {
         struct relayed_call *call =
-            KHO_CONTAINER_OF(queue_pop(&worker->held_gets), struct relayed_call, link);
-        call->get_records = kho_min(call->message->request.count, KHO_BATCH_MAX);
-        worker->get_records += call->get_records;
+            KHO_CONTAINER_OF(worker->held_gets.next, struct relayed_call, link);
+        uint64_t bytes = get_bytes_of(call->message);
+        if (worker->get_bytes + bytes > GET_BYTES_MAX)
+            break;
+
+        queue_remove(&call->link);
+        call->get_bytes = bytes;
+        worker->get_bytes += bytes;
         call_launch(call);
         has_released = true;
     }
@@ -378,12 +498,16 @@ static bool call_start(struct worker *worker, struct frame *frame, struct worker
     worker->call_count++;
     worker->call_bytes += frame->len;
 
-    if (request->operation == KHO_OP_GET) {
-        queue_push(&worker->held_gets, &call->link);
-        gets_release(worker);
-    } else {
+    if (request->operation != KHO_OP_GET && get_bytes_of(message) == 0) {
         call_launch(call);
+        return true;
     }
+
+    queue_push(&worker->held_gets, &call->link);
+    if (request->operation != KHO_OP_GET || get_limit(message))
+        gets_release(worker);
+    else
+        call_refuse(call, -EINVAL);
     return true;
 }
 
@@ -573,14 +697,21 @@ static void on_listener(uv_poll_t *poll, int status, int events)
     (void)status;
     (void)events;
 
-    /* Without a descriptor, the connection must wait until another worker has gone. */
+    /* A new client may find the cluster elsewhere, and does not pause between its attempts yet. */
+    struct node_counts nodes = nodes_count(server);
+    bool is_cut_off = (nodes.connected == 0 && nodes.unreachable > 0) || cluster_is_replaced(nodes);
+    if (is_cut_off || server->worker_count == server->workers_max) {
+        server_retire(server);
+        return;
+    }
+
     int fd = accept4(server->listener, NULL, NULL, SOCK_CLOEXEC | SOCK_NONBLOCK);
     if (fd < 0 && (errno == EMFILE || errno == ENFILE))
-        uv_poll_stop(poll);
+        server_retire(server);
     if (fd < 0)
         return;
 
-    bool is_welcome = rendezvous_is_own_user(fd) && server->worker_count < WORKERS_MAX;
+    bool is_welcome = rendezvous_own_peer(fd) != 0;
     struct worker *worker = is_welcome ? calloc(1, sizeof *worker) : NULL;
     if (worker == NULL || uv_poll_init(poll->loop, &worker->poll, fd) != 0) {
         free(worker);
@@ -592,11 +723,11 @@ static void on_listener(uv_poll_t *poll, int status, int events)
     worker->server = server;
     worker->fd = fd;
     worker->serial = ++server->serial;
-    worker->record_bytes = FIRST_RECORD_BYTES;
     queue_init(&worker->calls);
     queue_init(&worker->held_gets);
     while (server->workers[worker->index] != NULL)
         worker->index++;
+    KHO_ASSERT(worker->index < server->workers_max);
     server->workers[worker->index] = worker;
     server->worker_end = (uint32_t)kho_max(server->worker_end, worker->index + 1);
     server->worker_count++;
@@ -614,8 +745,8 @@ static void on_idle_timer(uv_timer_t *timer)
 {
     struct server *server = timer->data;
     void *handles[] = {&server->bell_poll, &server->before_poll, &server->after_poll,
-                       &server->busy,      &server->idle_timer,  &server->signals[0],
-                       &server->signals[1]};
+                       &server->busy,      &server->idle_timer,  &server->signal_poll};
+    KHO_ASSERT(server->worker_count == 0);
     for (size_t i = 0; i < KHO_COUNT_OF(handles); i++)
         uv_close(handles[i], NULL);
 
@@ -625,29 +756,28 @@ static void on_idle_timer(uv_timer_t *timer)
     queue_thread_work(server->queue);
 }
 
-/* A service manager signals all processes at once, and the workers may have calls to finish. */
-static void on_signal(uv_signal_t *signal, int number)
+/* A service manager signals all processes at once, and the workers may have calls to finish. Any
+ * signal may be the one that stops this service, and the manager then waits for the relay too. */
+static void on_signal(uv_poll_t *poll, int status, int events)
 {
-    struct server *server = signal->data;
-    (void)number;
-    server->idle_ms = 0;
-    if (server->worker_count == 0)
-        uv_timer_start(&server->idle_timer, on_idle_timer, 0, 0);
+    struct server *server = poll->data;
+    (void)status;
+    (void)events;
+    for (struct signalfd_siginfo info; read(server->signals, &info, sizeof info) == sizeof info;) {
+        if (info.ssi_signo == SIGTERM || info.ssi_signo == SIGINT || info.ssi_signo == SIGQUIT)
+            server_retire(server);
+        server_stop_idling(server);
+    }
 }
 
 static int server_start(struct server *server)
 {
-    static const int signals[] = {SIGTERM, SIGINT};
     uv_loop_t *loop = &server->queue->thread.loop;
     int error = uv_poll_init(loop, &server->listener_poll, server->listener);
     if (error == 0)
         error = uv_poll_init(loop, &server->bell_poll, server->bell);
-    for (size_t i = 0; error == 0 && i < KHO_COUNT_OF(signals); i++) {
-        error = uv_signal_init(loop, &server->signals[i]);
-        server->signals[i].data = server;
-        if (error == 0)
-            error = uv_signal_start(&server->signals[i], on_signal, signals[i]);
-    }
+    if (error == 0)
+        error = uv_poll_init(loop, &server->signal_poll, server->signals);
     if (error != 0)
         return error;
 
@@ -656,7 +786,7 @@ static int server_start(struct server *server)
     uv_idle_init(loop, &server->busy);
     uv_timer_init(loop, &server->idle_timer);
     server->listener_poll.data = server->bell_poll.data = server->before_poll.data =
-        server->after_poll.data = server->idle_timer.data = server;
+        server->after_poll.data = server->idle_timer.data = server->signal_poll.data = server;
 
     /* libuv runs these hooks before the client's, which were started earlier. A round's requests
      * thus leave in the same step, and the poll does not block after a step that ran before it. */
@@ -664,6 +794,7 @@ static int server_start(struct server *server)
     uv_check_start(&server->after_poll, on_after_poll);
     uv_poll_start(&server->listener_poll, UV_READABLE, on_listener);
     uv_poll_start(&server->bell_poll, UV_READABLE, on_bell);
+    uv_poll_start(&server->signal_poll, UV_READABLE, on_signal);
     uv_timer_start(&server->idle_timer, on_idle_timer, server->idle_ms, 0);
     server->queue->thread.client->core->may_propose = may_propose;
     return 0;
@@ -678,6 +809,15 @@ int server_create(const struct kho_options *options, const struct identity *iden
     server.listener = listener;
     server.idle_ms = IDLE_MS;
 
+    struct rlimit files;
+    sigset_t blocked;
+    if (getrlimit(RLIMIT_NOFILE, &files) != 0 || sigprocmask(SIG_BLOCK, NULL, &blocked) != 0)
+        return -errno;
+    server.workers_max = (uint32_t)kho_min(files.rlim_cur / FILES_PER_WORKER, WORKERS_MAX);
+
+    server.signals = signalfd(-1, &blocked, SFD_CLOEXEC | SFD_NONBLOCK);
+    if (server.signals < 0)
+        return -errno;
     server.bell = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     if (server.bell < 0)
         return -errno;

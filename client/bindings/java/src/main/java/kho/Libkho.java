@@ -6,7 +6,6 @@ import com.sun.jna.NativeLibrary;
 import com.sun.jna.Platform;
 import java.io.IOException;
 import java.io.InputStream;
-import java.io.UncheckedIOException;
 import java.nio.file.Files;
 import java.nio.file.NoSuchFileException;
 import java.nio.file.Path;
@@ -216,8 +215,10 @@ final class Libkho {
             bundledRelay = unpack("kho/kho-relay", directory);
             return bundledRelay.toString();
         } catch (IOException cause) {
-            throw new UncheckedIOException("cannot unpack the host relay into " + parent
+            System.getLogger("kho").log(System.Logger.Level.WARNING, "cannot unpack the host relay into " + parent
                     + "; set jna.tmpdir to a writable directory that allows programs", cause);
+            // Nobody can put a program there, so the client joins a running relay, or falls back.
+            return "/dev/null/kho-relay";
         }
     }
 
