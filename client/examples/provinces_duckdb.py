@@ -4,25 +4,21 @@ client/doc/recipes.md says how to run this example.
 """
 
 import os
-import subprocess
-import sys
 from urllib.parse import urlsplit
 
 import duckdb
 
-database = duckdb.connect()
+from feed_duckdb import update
 
-# The pipe keeps the records off this machine's disk.
-command = ["kho", "export", "citizens", "-", "--format", "jsonl"]
-with subprocess.Popen(command, stdout=subprocess.PIPE) as export:
-    database.execute(
-        """CREATE TABLE provinces AS SELECT province, count(*) AS citizens
-           FROM read_ndjson(?, columns = {province: 'VARCHAR'})
-           GROUP BY province ORDER BY province""",
-        [f"/dev/fd/{export.stdout.fileno()}"],
-    )
-if export.returncode != 0:
-    sys.exit("the export is incomplete, so no result was stored")
+database = duckdb.connect("citizens.duckdb")
+update(database, "citizens")
+
+# A value that is not JSON counts as well, without a province.
+database.execute(
+    """CREATE TEMPORARY TABLE provinces AS
+       SELECT try_cast(text AS JSON) ->> 'province' AS province, count(*) AS citizens
+       FROM records GROUP BY province ORDER BY province"""
+)
 
 gateway = urlsplit(os.environ["AWS_ENDPOINT_URL"])
 database.execute(

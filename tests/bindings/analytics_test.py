@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from gateway import ACCESS_KEY, SECRET, Gateway
-from harness import BIN, ROOT, path, run
+from harness import BIN, ROOT, moment, path, run
 
 pytestmark = pytest.mark.unsanitized
 
@@ -48,7 +48,7 @@ def environment(cluster, **more):
             "PATH": os.pathsep.join((BIN, str(VENV / "bin"), os.environ["PATH"])), **more}
 
 
-def test_duckdb_stores_the_counts_as_parquet_unless_the_export_fails(cluster):
+def test_duckdb_stores_the_counts_as_parquet_unless_the_feed_fails(cluster):
     extension, = package("duckdb_extension_httpfs").rglob("httpfs.duckdb_extension")
     cluster.kho("collection", "create", "statistics", "--objects")
     cluster.admit("statistics")
@@ -56,16 +56,51 @@ def test_duckdb_stores_the_counts_as_parquet_unless_the_export_fails(cluster):
     variables = environment(cluster, AWS_ENDPOINT_URL=gateway.url, AWS_ACCESS_KEY_ID=ACCESS_KEY,
                             AWS_SECRET_ACCESS_KEY=SECRET)
     run(PYTHON, "-c", f"import duckdb; duckdb.install_extension('{extension}')", environment=variables)
-    example = PYTHON, f"{ROOT}/client/examples/provinces_duckdb.py"
+    example = PYTHON, "-B", f"{ROOT}/client/examples/provinces_duckdb.py"
 
     stranger = {**variables, "KHO_CERTS": cluster.issue("service", "stranger")}
-    assert b"the export is incomplete" in run(*example, environment=stranger, expect=1).err
+    assert b"the feed has failed" in run(*example, environment=stranger, expect=1).err
     assert gateway.s3.list_objects_v2(Bucket="statistics")["KeyCount"] == 0
 
     run(*example, environment=variables)
     gateway.s3.download_file("statistics", "provinces.parquet", path("provinces.parquet"))
     rows = run(PYTHON, "-c", "import duckdb, json; print(json.dumps(duckdb.sql('FROM provinces.parquet').fetchall()))")
     assert dict(rows.json()) == cluster.counts
+
+
+def test_duckdb_gets_any_value_with_its_key_and_time_and_then_only_the_changes(cluster):
+    package("duckdb")
+
+    def update():
+        return run(PYTHON, f"{ROOT}/client/examples/feed_duckdb.py", "invoices", "copy.duckdb", environment=environment(cluster))
+
+    def query(text):
+        return run(PYTHON, "-c", "import duckdb, json, sys; print(json.dumps(duckdb.connect('copy.duckdb')"
+                   ".execute(sys.argv[1]).fetchall()))", text).json()
+
+    def create(records):
+        cluster.kho("collection", "create", "invoices")
+        cluster.admit("invoices")
+        for key, value in records.items():
+            cluster.kho("put", "invoices", key, "-", stdin=value)
+
+    create({"xml": "<HDon>Hà Nội</HDon>".encode(), "json": b'{"a": 1}', "scan": b"\0\xff", "gone": b"x"})
+    moment()
+    update()
+    written_ms = cluster.kho("stat", "invoices", "xml", "--json").json()["written_ms"]
+    assert query("SELECT epoch_ms(written) FROM records WHERE key = 'xml'") == [[written_ms]]
+
+    cluster.kho("put", "invoices", "json", "[2]")
+    cluster.kho("del", "invoices", "gone")
+    assert update().out == b"2 changes\n"
+    assert query("SELECT key, text, hex(bytes) FROM records ORDER BY key") == [
+        ["json", "[2]", None], ["scan", None, "00FF"], ["xml", "<HDon>Hà Nội</HDon>", None]]
+
+    # The cursor of the dropped collection is not valid for its successor.
+    cluster.kho("collection", "drop", "invoices", "--yes")
+    create({"new": b"y"})
+    update()
+    assert query("SELECT key FROM records") == [["new"]]
 
 
 def spark(cluster, script, **options):
