@@ -8,7 +8,6 @@
 
 #include <jansson.h>
 
-#include "client/tools/ops/format/format_encoding.h"
 #include "client/tools/ops/format/format_json_text.h"
 #include "client/tools/ops/format/format_reader.h"
 
@@ -46,7 +45,10 @@ static void check_fit(const struct splitter *s, const struct format_record *reco
     options.value_max = 0;
     options.csv = s->csv;
     splitter_init(&judge, &options);
-    KHO_ASSERT(format_fit(&judge, record) == FORMAT_FITS);
+
+    /* An export puts a value into an envelope if its member has only a name like "id". */
+    KHO_ASSERT(format_fit(&judge, record) == FORMAT_FITS ||
+               strstr(judge.message, "has no member \"id\"") != NULL);
     splitter_fini(&judge);
 }
 
@@ -165,7 +167,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
         .value_max = (bytes[0] & 8) != 0 ? 16 : 0,
         .key_field = (bytes[0] & 16) != 0 ? keys[bytes[0] & 3] : NULL,
         .csv.allow_ragged = (bytes[0] & 128) != 0,
+        .csv.backslashes = bytes[1] % 64 >= 48,
+        .bare_marks = bytes[1] % 2 == 1,
+        .name_delimiter = variant ? '\t' : ',',
     };
+    if (bytes[1] % 16 >= 14)
+        strcpy(options.csv.delimiter, "||~");
     const char *encoding = encodings[bytes[1] >> 6];
     struct fuzz_input file = {bytes + 2, len - 2};
     size_t part_len = 1 + bytes[1] % 37;
@@ -201,6 +208,8 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
         "\x02\x03id;price, EUR\n1;2,5\n2;3\n",
         "\x42\x06id\tname\n1\t\"x\n2\t\"y\" z\n",
         "\x02\x01Title,,\n,,\nn,ID,x\n'=1,7,\"''@\"\nSum,,7\n",
+        "\x06\x30k,a\r\\\nb\n\"l\",\"\\\"\\\\\"\r\n",
+        "\x02\x0Eid||~n\n(1)||~(2)\n1|||~\"" CSV_MARK "=\n\"\nSum||~\n",
         "\x02\xC1id,name\n1,Vi\xEA\xF2t",
     };
     /* Each seed is generated in three forms: unchanged, compressed with gzip, and in UTF-16. */

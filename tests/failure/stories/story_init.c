@@ -138,7 +138,7 @@ static void reported(const struct splitter *s, int rc, int *records)
 {
     *records += rc == 1;
     const bool lacks_header = s->refused && strstr(s->message, "memory for the header") != NULL;
-    if (rc < 0 && rc != -ENOMEM && !lacks_header)
+    if (rc < 0 && !lacks_header)
         failure_violation("a valid record was rejected: %.300s", s->message);
 }
 

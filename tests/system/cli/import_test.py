@@ -168,16 +168,17 @@ def test_export_follows_links_and_preserves_permissions(cluster, backup):
 
 @pytest.mark.quick
 @pytest.mark.parametrize("name", ["flipped", "cut", "between"])
-def test_corrupt_or_truncated_records_file_is_imported_only_up_to_the_damage(cluster, notes, name):
+def test_corrupt_or_truncated_records_file_is_imported_up_to_the_damage_only_on_request(cluster, notes, name):
     at = len(b"".join(split_records(notes)[:2501])) - 2
     flipped = notes[:at] + bytes([notes[at] ^ 1]) + notes[at + 1:]
     between = notes[:len(b"".join(split_records(notes)[:2500]))]
     content = {"flipped": flipped, "cut": notes[:at], "between": between}[name]
     file = write(name + ".kho", content)
+    assert counts(cluster, name, file, "--create", expect=6)["stored"] == 0
     for source, stdin in ((file, b""), ("-", content)):
         collection = name + ("-piped" if stdin else "")
         result = cluster.kho("import", collection, source, "--format", "records", "--create",
-                             "--json", stdin=stdin, expect=6)
+                             "--accept-malformed", "--json", stdin=stdin, expect=6)
         got = result.json()
         assert source + ":" in result.text and "damaged or truncated here" in result.text, \
             "the error is reported: %s" % result
@@ -202,7 +203,8 @@ def test_csv_has_an_optional_header_and_any_key_column(cluster):
     header = cluster.kho("export", "columns", "--format", "csv", "--columns", "id,name").out
     assert header.startswith(b"id,name\n"), "--columns"
     bare = cluster.kho("export", "columns", "--format", "csv", "--no-header").out
-    got = counts(cluster, "csv3", "-", "--format", "csv", "--no-header", "--create", "--key", "2", stdin=bare)
+    got = counts(cluster, "csv3", "-", "--format", "csv", "--no-header", "--delimiter", ",", "--create", "--key", "2",
+                 stdin=bare)
     assert got["stored"] == 2 and "say \"so\"" in values(cluster, "csv3"), "--no-header --key 2: %s" % got
     result = cluster.kho("import", "csv3", "-", "--format", "csv", "--key", "nope", stdin=header,
                          expect=2)
@@ -245,13 +247,13 @@ def test_existing_records_after_many_new_ones_are_skipped_or_stop_the_import(clu
 
 
 @pytest.mark.quick
-def test_invalid_records_are_reported_with_their_line_and_the_others_are_stored(cluster):
+def test_invalid_records_are_reported_with_their_line_and_the_others_are_stored_only_on_request(cluster):
     bad = write("bad.jsonl", b'{"id":1}\nnonsense\n{"id":2}\n{"no":3}\n{"id":"' + b"x" * 1025 + b'"}\n')
     result = cluster.kho("import", "bad", bad, "--create", expect=6)
     for text in (bad + ":2: ", "invalid JSON", bad + ":4: ", 'no member "id"', bad + ":5: ", "1024"):
         assert text in result.text, "'%s' is missing: %s" % (text, result)
-    got = counts(cluster, "bad", bad, expect=6)
-    assert (got["skipped"], got["failed"]) == (2, 3), "bad records: %s" % got
+    got = counts(cluster, "bad", bad, "--create", "--accept-malformed", expect=6)
+    assert (got["stored"], got["failed"]) == (2, 3), "bad records: %s" % got
     many = write("many.jsonl", b"nonsense\n" * 1000)
     result = cluster.kho("import", "bad", many, expect=6)
     assert result.err.count(b"\n") < 20 and "counted but not listed" in result.text, \

@@ -409,7 +409,7 @@ def test_a_piped_import_that_ended_between_the_rows_of_a_key_says_how_to_continu
 
 
 def start_import(cluster, collection, header, row):
-    """Returns a piped import that has stored one row, and waits for more."""
+    """Returns a piped import that has stored one row, and waits for more. Without a digit, it might be a header."""
     running = cluster.kho_background("import", collection, "-", "--format", "csv")
     running.process.stdin.write(b"%s\n%s\n" % (header, row))
     running.process.stdin.flush()
@@ -419,7 +419,7 @@ def start_import(cluster, collection, header, row):
 
 def test_imports_that_end_together_record_that_their_layouts_differ(cluster):
     cluster.kho("collection", "create", "together")
-    imports = [start_import(cluster, "together", *rows) for rows in ((b"id,a,b", b"k,x,y"), (b"id,a", b"l,x"))]
+    imports = [start_import(cluster, "together", *rows) for rows in ((b"id,a,b", b"k1,x,y"), (b"id,a", b"l1,x"))]
     for running in imports:
         running.process.stdin.close()
         running.process.stdin = None
@@ -430,7 +430,7 @@ def test_imports_that_end_together_record_that_their_layouts_differ(cluster):
 
 def test_a_killed_import_has_recorded_its_columns(cluster):
     cluster.kho("import", "killed", "-", "--format", "csv", "--create", stdin=b"id,a,b\nk,x,y\n")
-    running = start_import(cluster, "killed", b"id,b,a", b"l,y,x")
+    running = start_import(cluster, "killed", b"id,b,a", b"l1,y,x")
     running.process.kill()
     running.process.communicate()
     assert "different columns" in cluster.kho("export", "killed", "killed.csv", expect=USAGE).text
@@ -438,7 +438,7 @@ def test_a_killed_import_has_recorded_its_columns(cluster):
 
 def test_an_import_stops_if_its_name_passes_to_another_collection(cluster):
     cluster.kho("collection", "create", "passed")
-    running = start_import(cluster, "passed", b"id,v", b"first,x")
+    running = start_import(cluster, "passed", b"id,v", b"first1,x")
     cluster.kho("collection", "rename", "passed", "passed-2026")
     cluster.kho("collection", "create", "passed", "--copy-of", "passed-2026")
 

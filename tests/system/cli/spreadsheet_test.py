@@ -1,7 +1,9 @@
 """A file from a spreadsheet gives the records of the clean file, or is refused. A CSV export is safe to open in
 a spreadsheet, and an import of it gives the same records."""
 
+import csv
 import gzip
+import io
 import json
 import re
 from pathlib import Path
@@ -11,6 +13,7 @@ import pytest
 from harness import KHO, path, run
 
 USAGE, FAILED = 2, 6
+MARK = "'\u2060"
 HEADER, AN, BINH = "id,name,province", "001090012345,Nguyễn Văn An,Hà Nội", "001199054321,Trần Thị Bình,Huế"
 PEOPLE = {row[:12]: row for row in (AN, BINH)}
 
@@ -76,12 +79,14 @@ def test_no_form_of_an_erased_key_brings_the_person_back(cluster):
 @pytest.mark.parametrize("name, rows, code, phrase", [
     ("cut", ["001199054321,Tr"], FAILED, "in.csv:4: the row has 2 columns instead of 3"),
     ("count", ["(2 rows)"], FAILED, "in.csv:4: the row has 1 column instead of 3"),
-    ("total", ["Tổng cộng,2,"], USAGE, 'in.csv:4: the row with the key "Tổng cộng" may be a footer'),
-    ("joined", ["số,tên,tỉnh", "002,Chi,Vinh"], USAGE, 'in.csv:4: the row with the key "số" may be a footer or another header'),
+    ("total", ["Tổng cộng,2,"], FAILED, 'in.csv:4: the row with the key "Tổng cộng" is unlike the records'),
+    ("joined", ["name,id,province", "Chi,002,Vinh"], USAGE, "in.csv:4: the row has names of the header"),
     ("quotes", ['002,Chi,"urgent', '003,Dung, screen 32"'], FAILED, "in.csv:4: quotes join several complete rows")])
 def test_what_is_no_record_is_not_stored(cluster, name, rows, code, phrase):
     cluster.kho("collection", "create", name)
     assert phrase in cluster.kho("import", name, sheet(HEADER, AN, BINH, *rows), "--yes", expect=code).text
+    assert values(cluster, name) == {}
+    cluster.kho("import", name, "in.csv", "--accept-malformed", expect=code)
     assert values(cluster, name) == (PEOPLE if code == FAILED else {})
 
 
@@ -121,9 +126,8 @@ def test_an_export_keeps_the_byte_order_mark(cluster):
 
 def test_an_export_with_mixed_keys_is_imported_again(cluster):
     for name, word in ("mixed", "admin"), ("accented", "Hà Nội"):
-        result = cluster.kho("import", name, sheet(HEADER, AN, word + ",Root,Vinh", BINH), "--create")
-        assert "in.csv:3: note: unlike most keys" in result.text
-        cluster.kho("import", name + "-2", write(export(cluster, name).out), "--create")
+        cluster.kho("import", name, sheet(HEADER, AN, word + ",Root,Vinh", BINH), "--create")
+        cluster.kho("import", name + "-2", write(export(cluster, name).out), "--create", "--header")
         assert values(cluster, name + "-2") == PEOPLE | {word: word + ",Root,Vinh"}
 
 
@@ -136,21 +140,37 @@ def test_an_export_names_the_option_that_its_cells_with_several_lines_need(clust
 
 
 def test_formulas_stay_text_and_survive_a_round_trip(cluster):
-    marked = {"=1+1": "'=1+1", "@SUM(A1)": "'@SUM(A1)", "+A1": "'+A1", "-2+3": "'-2+3", "\t=A1": "'\t=A1", "'=A1": "''=A1",
-              '"=HYPERLINK(""x"",1)"': '"\'=HYPERLINK(""x"",1)"', "-1|cmd": "'-1|cmd"}
+    marked = {"=1+1": "~=1+1", "@SUM(A1)": "~@SUM(A1)", "+A1": "~+A1", "-2+3": "~-2+3", "\t=A1": "~\t~=A1", "'=A1": "~'=A1",
+              '"=HYPERLINK(""x"",1)"': '"~=HYPERLINK(""x"",1)"', "-1|cmd": "~-1|cmd", "a" + MARK: "a'~\u2060"}
+    marked = {cell: text.replace("~", MARK) for cell, text in marked.items()}
     kept = "-5", "-1.5E+10", '"-1,5"', "+84 90-123-4567", "+1 (555) 123", "-", "a=b", "'tis", ""
     cells = marked | dict(zip(kept, kept))
     rows = {"%d" % n: "%d,%s" % (n, cell) for n, cell in enumerate(cells)}
     cluster.kho("import", "formulas", sheet("id,=total", *rows.values()), "--create", "--literal")
 
     result = cluster.kho("export", "formulas", "out.csv", "--json")
-    assert result.json()["marked"] == 9 and "marked 9 cells" in result.text
+    assert result.json()["marked"] == 11 and "marked 11 cells" in result.text
     header, *lines = Path(path("out.csv")).read_text().splitlines()
-    assert (header, sorted(lines)) == ("id,'=total", sorted("%d,%s" % pair for pair in enumerate(cells.values())))
+    assert (header, sorted(lines)) == ("id,%s=total" % MARK, sorted("%d,%s" % pair for pair in enumerate(cells.values())))
 
     cluster.kho("import", "formulas-2", "out.csv", "--create")
     assert values(cluster, "formulas-2") == rows
     assert sorted(export(cluster, "formulas-2", "--literal").out.decode().splitlines()) == sorted(["id,=total", *rows.values()])
+
+
+@pytest.mark.parametrize("name, own", [("by-comma", ","), ("by-semicolon", ";"), ("by-tab", "\t")])
+def test_no_delimiter_of_a_spreadsheet_uncovers_a_formula(cluster, name, own):
+    cells = ['"Tổ 5%s%s"' % (before, formula) for before in (*",;\t|\n\r", "\r\n") for formula in ("=1+1", '""@A1', " -2+3")]
+    cells += ["Tổ 5%s=1+1" % before for before in ",;\t|" if before != own]
+    rows = {"%d" % n: "%d%s%s" % (n, own, cell) for n, cell in enumerate(cells)}
+    cluster.kho("import", name, sheet("id" + own + "address", *rows.values()), "--create", "--accept-multiline")
+
+    exported = export(cluster, name).out
+    for delimiter in ",;\t|":
+        for row in csv.reader(io.StringIO(exported.decode(), newline=""), delimiter=delimiter):
+            assert not any(cell.lstrip(' "').startswith(tuple("=@-")) for cell in row), row
+    cluster.kho("import", name + "-2", write(exported), "--create", "--accept-multiline")
+    assert values(cluster, name + "-2") == rows
 
 
 @pytest.mark.parametrize("name, row, phrase", [

@@ -72,7 +72,6 @@ def test_dry_run_needs_no_cluster_shows_the_first_keys_and_finds_duplicates(numb
     ("title.csv", b"People,\n,\nid,d\na,x\n", "skipped 2 lines above the header"),
     ("both.csv", b"id,d\na,x\nid,d\nb,y\n", "skipped 1 repeated header row"),
     ("sheet.csv", b"id;d\r\n;\r\na;x\r\n;\r\n;", "skipped 3 rows with only empty fields"),
-    ("reply.json", b'{"id":"r","data":[{"id":1},{"id":2}]}', "the whole file is one record"),
 ], ids=without_contents)
 def test_dry_run_notes_suspicious_contents(name, content, text):
     result = run(KHO, "import", "c", write(name, content), "--plan")
@@ -94,6 +93,7 @@ def test_dry_run_creates_nothing(cluster, numbers):
     ("cut.csv.gz", gzip.compress(ROWS)[:-100], 6, "truncated"),
     ("latin.csv", ROWS + b"x,Zo\xeb\n", 6, "latin.csv:50002: byte 0xEB"),
     ("sheet.txt", b"id\tname\n1\ta\n", 2, "give --format csv for a table"),
+    ("reply.json", b'{"id":"r","data":[{"id":1},{"id":2}]}', 6, "--format jsonl if the object is the record"),
     ("bare.csv", b"1,a\n2,b\n", 2, "--no-header"),
 ], ids=without_contents)
 def test_refused_file_gets_a_remedy_and_creates_nothing(cluster, name, content, code, text):

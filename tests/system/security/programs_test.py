@@ -116,12 +116,7 @@ def test_records_are_imported_and_copied_with_the_least_rights(clusters, cluster
     text = cluster.kho(*import_csv, stdin=CSV, expect=DENIED).text
     assert "kho grant add tax records" in text and "right 'write'" in text, "the error names the missing grant"
     cluster.grant("tax", "records", "write")
-    assert "ask an admin to run this import once" in cluster.kho(*import_csv, stdin=CSV, expect=8).text, \
-        "only an admin's import can create the reserved collection"
-    text = cluster.kho("grant", "add", "tax", "kho.imports", "write", "--purpose", "test", "--until", "1d",
-                       expect=7).text
-    assert "an admin's CSV import creates it" in text and "collection create" not in text, \
-        "the advice works: " + text
+    assert "'write' on kho.imports" in cluster.kho(*import_csv, stdin=CSV).text, "the header is not saved yet"
     cluster.kho(*import_csv[:-2], stdin=CSV)
 
     say("a service that cannot save its header stores no row, unless it finds that header there")

@@ -9,7 +9,7 @@
 
 #include "client/lib/object/store.h"
 #include "client/tools/cli/output/print.h"
-#include "client/tools/ops/format/format_encoding.h"
+#include "client/tools/ops/format/format.h"
 
 /* The names, the numbers and the hash of a line take fewer bytes than this. */
 enum { FIXED_BYTES_MAX = 320 };

@@ -41,33 +41,48 @@ static const struct format *guess_format(const char *file, bool has_delimiter)
 /* Returns an option of either command that is given although only CSV and TSV use it, or NULL. */
 static const char *unused_csv_option(const struct args *args, const struct format *format)
 {
-    static const char *const csv_options[] = {"delimiter",        "header",    "no-header",
-                                              "accept-multiline", "no-quotes", "columns",
-                                              "accept-ragged"};
+    static const char *const csv_options[] = {
+        "delimiter", "header",  "no-header",     "accept-multiline",
+        "no-quotes", "columns", "accept-ragged", "backslash-escapes",
+        "unmark"};
     for (size_t i = 0; !format_is_csv(format) && i < KHO_COUNT_OF(csv_options); i++)
         if (args_flag(args, csv_options[i]))
             return csv_options[i];
     return NULL;
 }
 
+/* Parses the argument of --delimiter. Returns false if it is invalid. */
+static bool parse_delimiter(const char *text, char ret_delimiter[CSV_DELIMITER_SIZE])
+{
+    /* A backslash before other characters is most likely an escape that the shell has left. */
+    if (strcmp(text, "tab") == 0 || strcmp(text, "\\t") == 0)
+        text = "\t";
+    else if (strcmp(text, "none") == 0)
+        text = CSV_NO_DELIMITER;
+    else if (*text == '\0' || strpbrk(text, text[1] != '\0' ? "\"'\r\n\\" : "\"'\r\n") != NULL)
+        return false;
+    return snprintf(ret_delimiter, CSV_DELIMITER_SIZE, "%s", text) < CSV_DELIMITER_SIZE;
+}
+
 const struct format *transfer_format(const struct args *args, const char *file,
-                                     uint8_t *ret_delimiter)
+                                     char ret_delimiter[CSV_DELIMITER_SIZE])
 {
     const char *name = args_text(args, "format"), *delimiter = args_text(args, "delimiter");
     const struct format *format =
         name != NULL ? format_find(name) : guess_format(file, delimiter != NULL);
     struct key_template key;
-    *ret_delimiter = delimiter != NULL ? csv_delimiter_parse(delimiter) : 0;
+    memset(ret_delimiter, 0, CSV_DELIMITER_SIZE);
 
-    if (delimiter != NULL && *ret_delimiter == 0)
-        report_message("invalid delimiter '%s': use one ASCII character other than a quote or an "
-                       "apostrophe, or tab, or none",
-                       delimiter);
+    if (delimiter != NULL && !parse_delimiter(delimiter, ret_delimiter))
+        report_message("invalid delimiter '%s': use tab, none, or up to %d bytes without quotes, "
+                       "apostrophes and backslashes; the shell writes a control character as "
+                       "$'\\x01'",
+                       delimiter, CSV_DELIMITER_SIZE - 1);
     else if (format == NULL && name != NULL)
-        report_message("unknown format '%s'; --format takes one of %s", name, format_names());
+        report_message("unknown format '%s'; --format takes one of %s", name, FORMAT_NAMES);
     else if (format == NULL)
         report_message("cannot guess the format of '%s'; give --format, one of %s", file,
-                       format_names());
+                       FORMAT_NAMES);
     else if (unused_csv_option(args, format) != NULL)
         report_message("--%s applies only to csv and tsv, but the format is %s; check --format",
                        unused_csv_option(args, format), format->name);

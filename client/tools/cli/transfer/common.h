@@ -7,10 +7,10 @@
 #include "client/tools/ops/format/format.h"
 
 /* Reads --format, or else guesses the format from the name of `file`. It refuses the options that
- * this format would not use, checks --key, and reads --delimiter, for which it stores 0 by default.
+ * this format would not use, checks --key, and reads --delimiter, which is empty by default.
  * Returns NULL after printing an error. */
 const struct format *transfer_format(const struct args *args, const char *file,
-                                     uint8_t *ret_delimiter);
+                                     char ret_delimiter[CSV_DELIMITER_SIZE]);
 bool transfer_has_gzip_suffix(const char *file);
 /* Returns true if a file has the suffix of a spreadsheet program's own format. */
 bool transfer_is_workbook(const char *file);

@@ -44,6 +44,9 @@ static void print_totals(const struct args *args, const struct export_counts *co
         report_message("the lines of %s record%s look like several rows, so import the file with "
                        "--accept-multiline",
                        human_count(counts->multiline, &count), plural(counts->multiline));
+    if (counts->backslashes)
+        report_message("the rows have backslash escapes, so import the file with "
+                       "--backslash-escapes");
     if (counts->marked > 0)
         report_message(
             "marked %s cell%s with an apostrophe, so that a spreadsheet runs no formula; "
@@ -84,7 +87,7 @@ static int export_command(const struct args *args)
     if (transfer_is_workbook(file))
         return report_error(OPS_EUSAGE, "%s: an export cannot write a workbook; name a .csv file",
                             file);
-    options.format = transfer_format(args, file, &options.delimiter);
+    options.format = transfer_format(args, file, options.delimiter);
     if (options.format != NULL && options.literal && !format_is_csv(options.format))
         return report_error(OPS_EUSAGE, "--literal applies only to csv and tsv; omit it");
     if (options.format == NULL || !args_size(args, "memory", &options.memory) ||
@@ -118,7 +121,7 @@ static const struct option_spec export_options[] = {
      "The field with each record's key, which an import will use. Without this option, a JSON "
      "value whose \"id\" is not its key is written together with the key."},
     {"columns", "ROW", "CSV: the header row (default: as imported, or else column1,column2,...)."},
-    {"delimiter", "CHAR",
+    {"delimiter", "TEXT",
      "CSV: the delimiter that the stored rows use, if no import has recorded one (default: "
      "comma)."},
     {"accept-ragged", NULL, "CSV: accept rows with more or fewer columns than the header."},
@@ -141,16 +144,19 @@ const struct command command_export = {
     .words = "export",
     .arguments = "COLLECTION [FILE|-]",
     .summary = "Write the records of a collection to a file.",
-    .details = "The export contains each record's raw bytes, in no fixed order. It does not "
-               "convert values between formats, such as CSV rows to JSON. Importing it gives "
-               "the same records, except that plain lines get new keys, which come from the file "
-               "name and line number. A record that is not valid in the format is reported and "
-               "omitted, and the exit code is 6. A failed or incomplete export never replaces "
-               "FILE, but it may leave FILE.part.\n\n"
-               "In CSV, each row must contain its key. A cell that a spreadsheet would run as a "
-               "formula gets an apostrophe, which an import removes.\n\n"
-               "The format 'records' (.kho) holds any key and value, but no versions or settings. "
-               "For a backup, use 'kho backup create'.",
+    .details =
+        "The export contains each record's raw bytes, in no fixed order. It does not "
+        "convert values between formats, such as CSV rows to JSON. Importing it gives "
+        "the same records, except that plain lines get new keys, which come from the file "
+        "name and line number. A record that is not valid in the format is reported and "
+        "omitted, and the exit code is 6. A failed or incomplete export never replaces "
+        "FILE, but it may leave FILE.part.\n\n"
+        "In CSV, each row must contain its key. Text that a spreadsheet would run as a "
+        "formula gets a mark, also after a comma, semicolon, tab, | or line break within a cell. "
+        "The mark is an apostrophe and the invisible character U+2060, and an import removes "
+        "it.\n\n"
+        "The format 'records' (.kho) holds any key and value, but no versions or settings. "
+        "For a backup, use 'kho backup create'.",
     .examples = "kho export notes notes.kho\n"
                 "kho export people - --format csv | gzip > people.csv.gz",
     .options = export_options,

@@ -1,4 +1,5 @@
 /* import.c: `kho import` stores the records of a file, or of standard input, in a collection. */
+#include <ctype.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
@@ -27,17 +28,38 @@
 #include "client/tools/ops/transfer/import.h"
 #include "client/tools/program/key_options.h"
 
+enum { FIRST_KEYS = 3 };
+
+/* Returns true if a file's name has this suffix, perhaps before that of gzip. */
+static bool has_suffix(const char *file, const char *suffix)
+{
+    const size_t len = strlen(file) - (transfer_has_gzip_suffix(file) ? strlen(".gz") : 0);
+    const size_t suffix_len = strlen(suffix);
+    return len >= suffix_len && strncasecmp(file + len - suffix_len, suffix, suffix_len) == 0;
+}
+
+/* Returns the delimiter that the format or the file's name implies, or 0. */
+static char name_delimiter(const struct format *format, const char *file)
+{
+    if (format == &format_tsv || has_suffix(file, ".tsv"))
+        return '\t';
+    if (has_suffix(file, ".psv"))
+        return '|';
+    return has_suffix(file, ".csv") ? ',' : '\0';
+}
+
 /* Fails if the file's name does not show how to read it, although it is a known kind of file. */
 static bool check_name(const struct args *args, const char *file)
 {
-    const size_t len = strlen(file) - (transfer_has_gzip_suffix(file) ? strlen(".gz") : 0);
     if (args_flag(args, "format") || args_flag(args, "delimiter"))
         return true;
 
     if (transfer_is_workbook(file))
         return args_fail(args, "%s is a workbook; save its sheet as \"CSV UTF-8\", and import that",
                          file);
-    if (len >= 4 && strncasecmp(file + len - 4, ".txt", 4) == 0)
+    if (has_suffix(file, ".parquet"))
+        return args_fail(args, "%s " FORMAT_IS_PARQUET, file);
+    if (has_suffix(file, ".txt"))
         return args_fail(args,
                          "%s may be a table or plain text; give --format csv for a table with any "
                          "delimiter, or --format lines to store each line under its number",
@@ -53,12 +75,15 @@ static bool parse_format_options(const struct args *args, struct import_options 
     if (!check_name(args, splitter->source))
         return false;
 
-    splitter->format = transfer_format(args, splitter->source, &splitter->csv.delimiter);
+    splitter->format = transfer_format(args, splitter->source, splitter->csv.delimiter);
+    splitter->name_delimiter = name_delimiter(splitter->format, splitter->source);
     splitter->key_field = args_text(args, "key");
     splitter->no_header = args_flag(args, "no-header");
     splitter->force_header = args_flag(args, "header");
     splitter->allow_multiline = args_flag(args, "accept-multiline");
     splitter->literal = args_flag(args, "literal");
+    splitter->bare_marks = args_flag(args, "unmark");
+    splitter->csv.backslashes = args_flag(args, "backslash-escapes");
     splitter->csv.no_quotes = args_flag(args, "no-quotes");
     splitter->csv.allow_ragged = args_flag(args, "accept-ragged");
     options->encoding = args_text(args, "encoding");
@@ -86,6 +111,17 @@ static int open_source(struct import_options *options)
     return 0;
 }
 
+/* Prints the first keys, which show whether the file was split as its author has meant. */
+static void print_first_keys(const struct import_result *result)
+{
+    struct key_text key;
+    for (size_t i = 0; i < result->key_count && i < FIRST_KEYS; i++)
+        printf("%s'%s'", i == 0 ? "first keys: " : ", ",
+               key_escape(result->keys[i].bytes, result->keys[i].len, &key));
+    if (result->key_count > 0)
+        putchar('\n');
+}
+
 static void print_counts(const struct import_counts *counts)
 {
     struct table table = TABLE(">RECORDS", ">STORED", ">SKIPPED", ">REPEATED", ">FAILED", ">BYTES",
@@ -110,7 +146,7 @@ static void print_counts(const struct import_counts *counts)
 
 static bool has_delimiter(const struct csv_dialect *dialect)
 {
-    return dialect->delimiter != CSV_NO_DELIMITER &&
+    return *dialect->delimiter != *CSV_NO_DELIMITER &&
            (dialect->columns > 1 || dialect->allow_ragged);
 }
 
@@ -119,10 +155,12 @@ static void print_layout(const struct csv_layout *layout)
 {
     enum { SHOWN_MAX = 200 };
     struct key_text text;
-    char name[2];
+    const char *name = csv_delimiter_name(layout->dialect.delimiter);
     if (has_delimiter(&layout->dialect))
         printf("delimiter '%s', key in column %s, ",
-               csv_delimiter_name(layout->dialect.delimiter, name), layout->key);
+               isprint((uint8_t)*name) && name[1] == '\0' ? name
+                                                          : bytes_escape(name, strlen(name), &text),
+               layout->key);
     else
         printf("one column, ");
     if (layout->header == NULL)
@@ -167,23 +205,23 @@ static void print_result_json(const struct import_result *result, bool dry_run)
 
     /* Only a CSV file has columns. */
     if (layout->dialect.columns > 0)
-        json_object_set_new(json, "delimiter",
-                            has_delimiter(&layout->dialect)
-                                ? text_json(&layout->dialect.delimiter, 1)
-                                : json_null());
+        json_object_set_new(
+            json, "delimiter",
+            has_delimiter(&layout->dialect)
+                ? text_json(layout->dialect.delimiter, strlen(layout->dialect.delimiter))
+                : json_null());
     if (layout->header != NULL)
         json_object_set_new(json, "header",
                             json_stringn((char *)layout->header, layout->header_len));
 
-    if (dry_run) {
-        json_t *keys = abort_if_null(json_array());
-        struct key_text key;
-        for (size_t i = 0; i < result->key_count; i++)
-            json_array_append_new(
-                keys, json_string(key_escape(result->keys[i].bytes, result->keys[i].len, &key)));
+    json_t *keys = abort_if_null(json_array());
+    struct key_text key;
+    for (size_t i = 0; i < result->key_count && (dry_run || i < FIRST_KEYS); i++)
+        json_array_append_new(
+            keys, json_string(key_escape(result->keys[i].bytes, result->keys[i].len, &key)));
+    if (dry_run)
         json_object_set_new(json, "dry_run", json_true());
-        json_object_set_new(json, "keys", keys);
-    }
+    json_object_set_new(json, "keys", keys);
     print_json_result(json, false);
 }
 
@@ -204,10 +242,12 @@ static void print_result(const struct args *args, const struct import_result *re
     }
     if (result->layout.dialect.columns > 0)
         print_layout(&result->layout);
-    if (dry_run)
+    if (dry_run) {
         print_preview(result);
-    else
-        print_counts(&result->counts);
+        return;
+    }
+    print_first_keys(result);
+    print_counts(&result->counts);
 }
 
 /* A note can show that another family has had the collection's name before. An old file may be that
@@ -385,6 +425,7 @@ static int import_command(const struct args *args)
 
     options.drop_expiry = args_flag(args, "no-expiry");
     options.allow_duplicates = args_flag(args, "accept-duplicates");
+    options.allow_malformed = args_flag(args, "accept-malformed");
     if (key_options_load(args, &options.keyring, &error) != 0)
         return report_failure(&error);
 
@@ -409,22 +450,30 @@ static const struct option_spec import_options_table[] = {
      "The field that holds the key (default: id, or the column of the collection's last CSV "
      "import). In JSON it may be a path such as doc.code. A template such as "
      "'{citizen}/tax/{year}' composes the key from several fields. It also replaces the keys of a "
-     "JSON export."},
+     "JSON export. Letter case, Unicode form and white space do not matter in a name."},
     {"plan", NULL,
      "Check the file, show its first keys, and compare it with the collection if a cluster is "
      "given. Nothing is written."},
     {"accept-duplicates", NULL, "Accept repeated keys, and keep the last record of each."},
+    {"accept-malformed", NULL,
+     "Skip the invalid records, and store the others. The exit code is still 6."},
     {"literal", NULL,
-     "Take each key exactly as it is written. In CSV, also keep the apostrophe before a formula."},
+     "Take each key exactly as it is written. In CSV, every apostrophe and backslash is text."},
+    {"unmark", NULL,
+     "CSV: remove the apostrophes that an export of kho 0.6.0 has put before formulas."},
     {"encoding", "NAME",
      "For example WINDOWS-1258, or binary (default: UTF-8, or that of a byte order mark)."},
-    {"delimiter", "CHAR",
-     "CSV: one character, tab or none (default: the comma, semicolon, tab or | of the header)."},
+    {"delimiter", "TEXT",
+     "CSV: up to 8 bytes, tab or none (default: the comma, semicolon, tab or | of the header)."},
     {"header", NULL,
      "CSV: all rows below the header are records, even if one looks like a footer or another "
      "header. If --key is a column number, the first row is the header."},
     {"no-header", NULL,
-     "CSV: the first row is a record, and --key is a column number (default: 1)."},
+     "CSV: the first row is a record, and --key is a column number (default: 1). It needs "
+     "--delimiter, unless the file's name ends with .csv, .tsv or .psv."},
+    {"backslash-escapes", NULL,
+     "CSV: a backslash escapes the next character, as in the exports of MySQL and MariaDB, and in "
+     "PostgreSQL's text format."},
     {"accept-multiline", NULL, "CSV: accept a quoted field whose lines look like complete rows."},
     {"no-quotes", NULL, "CSV: treat a quote as an ordinary character."},
     {"accept-ragged", NULL, "CSV: accept rows with more or fewer columns than the header."},
@@ -458,7 +507,8 @@ const struct command command_import = {
         "lines\tPlain lines. The key is the file name and the line number, such as notes.log:17.\n"
         "records\tKeys and values as 'kho export' writes them (.kho).\n\n"
         "A file, but not a pipe, may be compressed with gzip. Keys are trimmed, and one that a "
-        "spreadsheet has altered is invalid. Invalid records are reported and skipped. If "
+        "spreadsheet has altered is invalid. A file with an invalid record stores nothing, and a "
+        "pipe stores only the records above it. If "
         "several records have the same key, only the last is kept. In both cases the exit code is "
         "6.\n\n"
         "Records that the cluster already has with the same value are skipped, so a second "
@@ -472,10 +522,10 @@ const struct command command_import = {
                 "kho import people people.csv --key id --create\n"
                 "kho import notes notes.kho",
     .options = import_options_table,
-    .rules = OPTION_RULES({"header", OPTION_EXCLUDES, "no-header"},
-                          {"accept-multiline", OPTION_EXCLUDES, "no-quotes"},
-                          {"skip-erased", OPTION_EXCLUDES, "reinstate"},
-                          {"if-absent", OPTION_EXCLUDES, "yes"},
-                          {"if-absent", OPTION_EXCLUDES, "no-compare"}),
+    .rules = OPTION_RULES(
+        {"header", OPTION_EXCLUDES, "no-header"}, {"unmark", OPTION_EXCLUDES, "literal"},
+        {"accept-multiline", OPTION_EXCLUDES, "no-quotes"},
+        {"skip-erased", OPTION_EXCLUDES, "reinstate"}, {"if-absent", OPTION_EXCLUDES, "yes"},
+        {"if-absent", OPTION_EXCLUDES, "no-compare"}),
     .run = import_command,
 };

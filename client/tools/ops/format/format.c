@@ -1,10 +1,9 @@
 /* format.c: the code shared by all record formats: the splitter's buffer, lines and line numbers,
- * overlong records, and error messages.
+ * and error messages.
  *
  * splitter_reserve() provides space after the buffered bytes. splitter_next() calls the format to
  * find the end of the current record and its key. The buffer grows to about the record size limit
- * plus one chunk of read-ahead. A record that exceeds the limit is discarded chunk by chunk until
- * its end is found. It is then reported once, with the line on which it began. */
+ * plus one chunk of read-ahead. A record that exceeds the limit ends the reading. */
 #include "client/tools/ops/format/format.h"
 
 #include <ctype.h>
@@ -15,59 +14,38 @@
 #include <string.h>
 #include <strings.h>
 
+#include <utf8proc.h>
+
 #include <internal/base/base.h>
 #include <kho/error.h>
 
 #include "client/tools/ops/format/key_field.h"
 
-/* Allowance for the terminators after a value: "\r\n", plus an empty line for deb822. */
-enum { TERMINATORS_MAX = 8 };
+enum { AHEAD_MAX = 64 << 10 };
 
 static const struct format *const formats[] = {&format_deb822, &format_json, &format_jsonl,
                                                &format_csv,    &format_tsv,  &format_lines,
                                                &format_records};
-enum { FORMATS = sizeof formats / sizeof formats[0] };
 
 const struct format *format_find(const char *name)
 {
-    for (size_t i = 0; i < FORMATS; i++)
+    for (size_t i = 0; i < KHO_COUNT_OF(formats); i++)
         if (strcmp(formats[i]->name, name) == 0)
             return formats[i];
     return NULL;
 }
 
-const char *format_names(void)
-{
-    return "deb822, json, jsonl, csv, tsv, lines, records";
-}
-
-static bool has_suffix(const char *suffixes, const char *suffix)
-{
-    size_t len = strlen(suffix);
-    for (const char *at = suffixes; *at != '\0';) {
-        size_t one = strcspn(at, " ");
-        if (one == len && strncasecmp(at, suffix, len) == 0)
-            return true;
-        at += one;
-        at += *at == ' ';
-    }
-    return false;
-}
-
 const struct format *format_guess(const char *file)
 {
-    const char *slash = strrchr(file, '/');
-    const char *name = slash != NULL ? slash + 1 : file;
-    /* Debian's package indexes have no suffix; apt keeps them as HOST_…_Packages. */
-    size_t len = strlen(name);
-    if (len >= 8 && strcmp(name + len - 8, "Packages") == 0)
-        return &format_deb822;
-    if (len >= 7 && strcmp(name + len - 7, "Sources") == 0)
-        return &format_deb822;
-    const char *dot = strrchr(name, '.');
-    for (size_t i = 0; dot != NULL && i < FORMATS; i++)
-        if (has_suffix(formats[i]->suffixes, dot))
-            return formats[i];
+    const size_t len = strlen(file);
+    for (size_t i = 0; i < KHO_COUNT_OF(formats); i++)
+        for (const char *at = formats[i]->suffixes; *at != '\0'; at += *at == ' ') {
+            const size_t one = strcspn(at, " ");
+            if (one <= len && strncasecmp(file + len - one, at, one) == 0 &&
+                (*at == '.' || file[len - one] == *at))
+                return formats[i];
+            at += one;
+        }
     return NULL;
 }
 
@@ -97,17 +75,6 @@ void splitter_fini(struct splitter *s)
     s->header = NULL;
 }
 
-void splitter_reset(struct splitter *s)
-{
-    uint8_t *bytes = s->bytes;
-    size_t capacity = s->capacity;
-    struct splitter_options options = s->options;
-    free(s->header);
-    splitter_init(s, &options);
-    s->bytes = bytes;
-    s->capacity = capacity;
-}
-
 /* Returns the maximum size of a record, including its prefix but not the line ends after it. */
 static size_t record_max(const struct splitter *s)
 {
@@ -117,19 +84,18 @@ static size_t record_max(const struct splitter *s)
 uint8_t *splitter_reserve(struct splitter *s, size_t *ret_space)
 {
     if (s->begin > 0) {
-        size_t consumed = s->begin;
-        memmove(s->bytes, s->bytes + consumed, s->end - consumed);
+        memmove(s->bytes, s->bytes + s->begin, s->end - s->begin);
+        s->scan -= s->begin;
+        s->seen -= s->begin;
+        s->value_end -= kho_min(s->begin, s->value_end);
+        s->end -= s->begin;
         s->begin = 0;
-        s->scan -= consumed;
-        s->seen -= consumed;
-        s->value_end = s->value_end > consumed ? s->value_end - consumed : 0;
-        s->end -= consumed;
     }
 
     /* Double the buffer, but not beyond what the largest record and one more chunk need. */
     if (s->capacity - s->end < FORMAT_CHUNK) {
         size_t capacity = s->capacity == 0 ? 2 * (size_t)FORMAT_CHUNK : s->capacity * 2;
-        size_t bound = record_max(s) + TERMINATORS_MAX + FORMAT_CHUNK;
+        size_t bound = record_max(s) + FORMAT_TERMINATORS_MAX + FORMAT_CHUNK;
         if (capacity > bound && bound >= s->end + FORMAT_CHUNK)
             capacity = bound;
         uint8_t *bytes = realloc(s->bytes, capacity);
@@ -190,16 +156,45 @@ const uint8_t *format_find_line_end(const uint8_t *from, const uint8_t *to)
     return to;
 }
 
+bool splitter_ahead(const struct splitter *s, const uint8_t **ret_end)
+{
+    *ret_end = s->bytes + kho_min(s->end, s->scan + AHEAD_MAX);
+    return s->ended || s->end >= s->scan + AHEAD_MAX;
+}
+
+size_t detect_utf8_prefix(const uint8_t *bytes, size_t len)
+{
+    const uint64_t ones = UINT64_MAX / 0xFF;
+    size_t at = 0;
+    while (at < len) {
+        /* Skip eight bytes at once if none is zero or has its top bit set. `ones` has a 1 in each
+         * byte, and subtracting it sets the top bit of a zero byte. With fewer than eight bytes
+         * left, the word 0 fails this test. */
+        uint64_t word = len - at >= 8 ? kho_load64(bytes + at) : 0;
+        uint64_t stops = (word | (word - ones)) & ones << 7;
+        if (stops == 0) {
+            at += 8;
+            continue;
+        }
+
+        /* A borrow marks only bytes after a zero, so the first mark is exact. */
+        at += (size_t)__builtin_ctzll(stops) / 8;
+        int32_t c;
+        const ssize_t size = utf8proc_iterate(bytes + at, (ssize_t)(len - at), &c);
+        if (c <= 0)
+            return at;
+        at += (size_t)size;
+    }
+    return at;
+}
+
 void splitter_skip(struct splitter *s, size_t to)
 {
     count_lines(s, s->bytes + s->begin, s->bytes + to);
     s->begin = to;
-    if (s->scan < to)
-        s->scan = to;
-    if (s->seen < s->scan)
-        s->seen = s->scan;
-    if (s->value_end < to)
-        s->value_end = to;
+    s->scan = kho_max(s->scan, to);
+    s->seen = kho_max(s->seen, s->scan);
+    s->value_end = kho_max(s->value_end, to);
 }
 
 bool splitter_line(struct splitter *s, size_t *ret_end, size_t *ret_next)
@@ -215,17 +210,12 @@ bool splitter_line(struct splitter *s, size_t *ret_end, size_t *ret_next)
             s->scan++;
     }
 
-    if (s->scan == s->end) {
-        /* An overlong record whose bytes were all discarded must still end, so that it is
-         * reported. */
-        *ret_end = *ret_next = s->end;
-        return s->ended && s->overlong;
-    }
+    if (s->scan == s->end)
+        return false;
 
     /* Resume the search where the last call stopped, so that a long line is searched only once. The
      * file's last line needs no terminator. */
-    if (s->seen < s->scan)
-        s->seen = s->scan;
+    s->seen = kho_max(s->seen, s->scan);
     s->seen = (size_t)(format_find_line_end(s->bytes + s->seen, s->bytes + s->end) - s->bytes);
     *ret_end = *ret_next = s->seen;
     if (s->seen == s->end)
@@ -320,26 +310,16 @@ int splitter_add_key_field(struct splitter *s, struct format_record *record, siz
     return splitter_set_key(s, record, s->composed_key, record->key_len);
 }
 
-/* Skips a byte order mark, and lets the format inspect the start of the file. Returns 1 when that
- * is done, 0 if more bytes are needed, or -EINVAL. */
-static int inspect_file_start(struct splitter *s)
+bool splitter_skip_bom(struct splitter *s)
 {
-    const struct format *format = s->options.format;
-    if (s->stage == SPLITTER_BYTE_ORDER_MARK) {
-        size_t buffered = s->end < 3 ? s->end : 3;
-        bool matches = memcmp(s->bytes, FORMAT_BOM, buffered) == 0;
-        if (matches && buffered < 3 && !s->ended)
-            return 0;
-        s->has_bom = matches && buffered == 3;
-        if (s->has_bom)
-            splitter_skip(s, buffered);
-        s->stage = SPLITTER_START;
+    for (;;) {
+        const size_t len = kho_min(s->end - s->begin, strlen(FORMAT_BOM));
+        const bool matches = memcmp(s->bytes + s->begin, FORMAT_BOM, len) == 0;
+        if (!matches || len < strlen(FORMAT_BOM))
+            return !matches || s->ended;
+        s->has_bom = true;
+        splitter_skip(s, s->begin + len);
     }
-
-    int rc = format->start != NULL ? format->start(s) : 1;
-    if (rc == 1)
-        s->stage = SPLITTER_RECORDS;
-    return rc;
 }
 
 bool format_is_blank(const uint8_t *from, const uint8_t *to)
@@ -349,73 +329,47 @@ bool format_is_blank(const uint8_t *from, const uint8_t *to)
     return from == to;
 }
 
-/* Discards the buffered part of a record that is too long. White space alone does not count as the
- * start of a record. */
-static void discard_overlong_part(struct splitter *s)
-{
-    if (!s->overlong) {
-        s->overlong = true;
-        s->record_line = s->line;
-    }
-    size_t to = s->end;
-    if (!format_is_blank(s->bytes + s->scan, s->bytes + to)) {
-        s->in_record = true;
-        s->midline = true;
-    }
-    s->scan = to;
-    s->seen = to;
-    splitter_skip(s, to);
-}
-
-/* Returns true if the record that ends at `to` is too long, either without or with its line ends.
- * splitter_next() applies the second limit to incomplete records. Applying it here too makes the
- * result independent of how the input was divided into chunks. */
-static bool is_overlong(const struct splitter *s, size_t value_len, size_t to)
-{
-    return s->overlong || value_len > record_max(s) ||
-           to - s->begin > record_max(s) + TERMINATORS_MAX;
-}
-
 int splitter_next(struct splitter *s, struct format_record *ret_record)
 {
     if (s->refused || s->bytes == NULL)
         return 0;
 
-    if (s->stage != SPLITTER_RECORDS) {
-        int rc = inspect_file_start(s);
+    if (!s->started) {
+        if (s->line == 1 && s->scan == s->begin && !splitter_skip_bom(s))
+            return 0;
+        int rc = s->options.format->start != NULL ? s->options.format->start(s) : 1;
         s->refused = rc < 0;
+        s->started = rc == 1;
         if (rc != 1)
             return rc;
     }
 
     for (;;) {
-        /* The record has not ended yet. If it is already too long, its bytes are dropped, so that
-         * the buffer stays bounded. */
-        if (!s->options.format->scan(s)) {
-            if (s->end - s->begin > record_max(s) + TERMINATORS_MAX)
-                discard_overlong_part(s);
-            return 0;
-        }
-
+        /* The second limit applies whether or not the record has ended, so that the result does not
+         * depend on the sizes of the reads. */
+        const bool is_whole = s->waits || s->options.format->scan(s);
         struct format_record record = {
             .value = s->bytes + s->begin,
-            .value_len = s->value_end > s->begin ? s->value_end - s->begin : 0,
-            .line = s->overlong ? s->record_line : s->line,
+            .value_len = is_whole && s->value_end > s->begin ? s->value_end - s->begin : 0,
+            .line = s->line,
         };
-        bool overlong = is_overlong(s, record.value_len, s->scan);
-        int rc = overlong ? splitter_fail(s, record.line, KHO_EVALUESIZE,
-                                          "the record that begins here exceeds the value size "
-                                          "limit of %zu bytes; split it, or store the data "
-                                          "elsewhere and keep only a reference to it",
-                                          s->options.value_max)
-                          : s->options.format->key(s, &record);
+        s->refused = record.value_len > record_max(s) || (is_whole ? s->scan : s->end) - s->begin >
+                                                             record_max(s) + FORMAT_TERMINATORS_MAX;
+        if (s->refused)
+            return splitter_fail(s, s->line, KHO_EVALUESIZE,
+                                 "the record that begins here exceeds the value size limit of %zu "
+                                 "bytes, so the rest of the file is skipped; check its quotes, "
+                                 "split it, or store only a reference to its data",
+                                 s->options.value_max);
+
+        int rc = is_whole ? s->options.format->key(s, &record) : 0;
+        s->waits = rc == -EAGAIN;
+        if (!is_whole || s->waits)
+            return 0;
 
         splitter_skip(s, s->scan);
-        s->overlong = false;
-        s->in_record = false;
-        s->midline = false;
         s->mode = 0;
-        s->json = (struct json_scan){0};
+        s->csv_scan = (struct csv_scan){0};
 
         /* A result of 0 means that the text was not a record, but for example a header. -EINVAL
          * refuses the rest of the file. */
@@ -427,40 +381,40 @@ int splitter_next(struct splitter *s, struct format_record *ret_record)
     }
 }
 
-static bool feed(struct splitter *s, const void *bytes, size_t len)
+bool splitter_feed(struct splitter *s, const void *bytes, size_t len)
 {
-    const uint8_t *from = bytes;
-    while (len > 0) {
-        size_t space;
+    for (size_t at = 0, space; at < len; at += space) {
         uint8_t *to = splitter_reserve(s, &space);
         if (to == NULL)
             return false;
-        size_t part = len < space ? len : space;
-        memcpy(to, from, part);
-        splitter_filled(s, part);
-        from += part;
-        len -= part;
-        if (len > 0 && s->options.format->scan(s))
-            return false; /* the scanner found a record end before all bytes were fed */
+        space = kho_min(space, len - at);
+        memcpy(to, (const uint8_t *)bytes + at, space);
+        splitter_filled(s, space);
     }
     return true;
 }
 
 enum format_fit format_fit(struct splitter *s, const struct format_record *record)
 {
-    splitter_reset(s);
-    /* Skip inspect_file_start(), which would strip a byte order mark from the value. */
-    s->stage = SPLITTER_RECORDS;
+    /* Only the buffer remains. */
+    uint8_t *bytes = s->bytes;
+    const size_t capacity = s->capacity;
+    const struct splitter_options options = s->options;
+    free(s->header);
+    splitter_init(s, &options);
+    s->bytes = bytes;
+    s->capacity = capacity;
+    s->started = true; /* the value is not the start of a file, and keeps a byte order mark */
     snprintf(s->message, sizeof s->message, "an import would not read its bytes as one record");
 
     const char *separator = s->options.format->separator;
     uint8_t prefix[FORMAT_PREFIX_MAX];
-    if (s->options.format->write_prefix != NULL &&
-        !feed(s, prefix, s->options.format->write_prefix(record, prefix)))
-        return FORMAT_INVALID;
-    if (record->value_len > 0 && !feed(s, record->value, record->value_len))
-        return FORMAT_INVALID;
-    if (!feed(s, separator, strlen(separator)))
+    size_t prefix_len = s->options.format->write_prefix != NULL
+                            ? s->options.format->write_prefix(record, prefix)
+                            : 0;
+    if (!splitter_feed(s, prefix, prefix_len) ||
+        !splitter_feed(s, record->value, record->value_len) ||
+        !splitter_feed(s, separator, strlen(separator)))
         return FORMAT_INVALID;
     splitter_end(s);
 

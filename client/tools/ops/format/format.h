@@ -3,16 +3,8 @@
  * value is its raw bytes. Its key comes from its fields, from the file name and line number,
  * or from a prefix, which is a header that the "records" format writes before each value.
  *
- * The caller feeds a splitter chunks of any size:
- *
- *      for (;;) {
- *          while ((rc = splitter_next(s, &record)) != 0)    1: a record; negative: a bad one
- *              ...
- *          if (at the end)
- *              break;
- *          uint8_t *to = splitter_reserve(s, &space);
- *          splitter_filled(s, read(fd, to, space));         at the end of the file: splitter_end()
- *      } */
+ * The caller feeds chunks of any size, and calls splitter_next() after each, until it returns 0.
+ * format_reader.h does that for a file. */
 #ifndef KHO_CLIENT_TOOLS_OPS_FORMAT_FORMAT_H
 #define KHO_CLIENT_TOOLS_OPS_FORMAT_FORMAT_H
 
@@ -23,7 +15,7 @@
 #include <kho/kho.h>
 #include <kho/limits.h>
 
-#include "client/tools/ops/format/csv_row.h"
+#include "client/tools/ops/format/csv_shape.h"
 #include "client/tools/ops/format/format_json_text.h"
 #include "client/tools/ops/format/key_template.h"
 
@@ -32,7 +24,8 @@
 enum {
     FORMAT_PREFIX_MAX = KHO_KEY_MAX + 96,
     FORMAT_MESSAGE_MAX = 900,
-    FORMAT_CHUNK = 256 << 10 /* minimum space that splitter_reserve() returns */
+    FORMAT_TERMINATORS_MAX = 8, /* after a value: "\r\n", plus an empty line for deb822 */
+    FORMAT_CHUNK = 256 << 10    /* minimum space that splitter_reserve() returns */
 };
 
 struct splitter;
@@ -52,7 +45,7 @@ struct format_record {
 /* The constants and callbacks that define one format. */
 struct format {
     const char *name;
-    const char *suffixes;         /* file name suffixes, separated by spaces */
+    const char *suffixes;         /* the ends of its files' names, separated by spaces */
     const char *default_key;      /* name of the default key field, or NULL */
     const char *separator;        /* what an export writes after each value */
     const char *no_fields_reason; /* why the format rejects --key; NULL if it accepts --key */
@@ -69,25 +62,19 @@ struct format {
      * record. */
     bool (*scan)(struct splitter *s);
     /* Sets the key of a scanned record, and also its value if the format has a prefix. Returns 1, 0
-     * if the bytes are not a record (such as a header), or an error with the reason in
-     * s->message. */
+     * if the bytes are not a record (such as a header), -EAGAIN to be called again with more
+     * bytes after the record, or an error with the reason in s->message. */
     int (*key)(struct splitter *s, struct format_record *record);
 };
 
-extern const struct format format_deb822;
-extern const struct format format_json;
-extern const struct format format_jsonl;
-extern const struct format format_csv;
-extern const struct format format_tsv;
-extern const struct format format_lines;
-extern const struct format format_records;
+extern const struct format format_deb822, format_json, format_jsonl, format_csv, format_tsv,
+    format_lines, format_records;
 
 /* Returns the format with this name, or NULL. */
 const struct format *format_find(const char *name);
 /* Guesses the format from a file's suffix or well-known name. Returns NULL if neither is known. */
 const struct format *format_guess(const char *file);
-/* Returns the names of all formats, separated by commas. */
-const char *format_names(void);
+#define FORMAT_NAMES "deb822, json, jsonl, csv, tsv, lines, records"
 
 static inline bool format_is_csv(const struct format *format)
 {
@@ -117,23 +104,11 @@ struct splitter_options {
     bool force_header;      /* csv: there is a header, and any other row is a record */
     bool allow_multiline;   /* csv: a quoted field may have lines that are complete rows */
     bool literal;           /* keys are neither trimmed nor checked, and rows keep their marks */
+    bool bare_marks;        /* csv: release 0.6.0 has exported the file (csv_row.h) */
+    char name_delimiter;    /* csv: the delimiter that the file's name implies, or 0 */
     struct csv_dialect csv; /* what is known in advance; the header shows the rest */
     size_t value_max;       /* the size limit of a value; 0: 16 MiB */
     bool checks_export;     /* the input is one stored value, which must not be corrected */
-};
-
-enum splitter_stage { SPLITTER_BYTE_ORDER_MARK, SPLITTER_START, SPLITTER_RECORDS };
-
-/* The state of the JSON scanner within one record. */
-struct json_scan {
-    size_t depth;        /* number of open brackets */
-    uint8_t last;        /* the last byte that was not white space */
-    bool line_start;     /* the next byte is the first of its line */
-    bool multiline;      /* the record contains a line end */
-    bool parsed;         /* the record is a valid object, and `json_members` has its members */
-    bool unclosed_array; /* the file has ended inside the top-level array */
-    size_t restarts;     /* how many lines of the record, after its first, start with '{' */
-    size_t restart;      /* the offset in the record of the last line counted in `restarts` */
 };
 
 /* Where the JSON scanner is in the file. */
@@ -143,13 +118,6 @@ enum json_position {
     JSON_ARRAY_OPENED,
     JSON_IN_ARRAY,
     JSON_ARRAY_CLOSED
-};
-
-/* What the keys of a CSV file have been so far. A *code* has a digit, and no space before its first
- * '/'. A *label* names a column or a total. Any other key is a *word*. */
-struct csv_keys {
-    uint64_t codes, words;
-    uint64_t word_line, label_line; /* that of the first one, or 0 */
 };
 
 struct splitter {
@@ -162,33 +130,33 @@ struct splitter {
     size_t value_end; /* end of the value, as far as it has been scanned */
     size_t end;       /* number of buffered bytes */
     uint64_t line;    /* line number of bytes[begin], from 1 */
-    enum splitter_stage stage;
-    bool scanned_cr; /* the last line ended with CR, so an LF that follows belongs to it */
+    bool started;     /* the format has inspected the start of the file */
+    bool scanned_cr;  /* the last line ended with CR, so an LF that follows belongs to it */
     /* The last byte counted for `line` was a CR, so a following LF is not counted. */
     bool counted_cr;
-    bool ended;           /* splitter_end() was called: no more bytes will arrive */
-    bool refused;         /* the rest of the file is unreadable, so no more records are returned */
-    bool in_record;       /* part of the current record has been seen */
-    bool overlong;        /* the record is too long, and its first part was discarded */
-    bool midline;         /* bytes[scan] is in the middle of a line whose start was discarded */
-    uint64_t record_line; /* first line of an overlong record */
-    bool has_bom;         /* the file begins with a byte order mark */
-    unsigned mode;        /* csv, json: state of the scan */
-    bool header_done;     /* csv: the first row was read; records: the last line was read */
-    size_t records;       /* records: the number of records read */
+    bool ended;       /* splitter_end() was called: no more bytes will arrive */
+    bool refused;     /* the rest of the file is unreadable, so no more records are returned */
+    bool waits;       /* the record is scanned, but the format needs the bytes after it */
+    bool has_bom;     /* the file has a byte order mark */
+    unsigned mode;    /* json: state of the scan */
+    bool header_done; /* csv: the first row was read; records: the last line was read */
+    size_t records;   /* json, records: the number of records read */
     size_t columns[KEY_FIELDS_MAX]; /* csv: the column of each field of the key */
     struct csv_dialect csv;
-    uint8_t *header; /* csv: a copy of the header row, owned by the splitter; NULL: none */
+    struct csv_scan csv_scan;
+    bool after_backslash; /* csv: the previous row has ended with a backslash */
+    uint8_t *header;      /* csv: a copy of the header row, owned by the splitter; NULL: none */
     size_t header_len;
-    uint64_t header_name_bits; /* csv: a Bloom filter of the names in the header */
-    uint64_t title_lines;      /* csv: how many lines above the header were skipped */
-    uint64_t repeated_headers; /* csv: how many rows equal the header and were skipped */
-    uint64_t empty_rows;       /* csv: how many rows have only delimiters and were skipped */
-    uint64_t marks;            /* csv: how many marks were removed */
-    struct csv_keys keys;
+    const char *key_name; /* csv: the name of the key's first column, in the next member */
+    uint8_t key_name_buffer[KHO_KEY_MAX + 1];
+    uint64_t title_lines;       /* csv: how many lines above the header were skipped */
+    uint64_t repeated_headers;  /* csv: how many rows equal the header and were skipped */
+    uint64_t empty_rows;        /* csv: how many rows have only delimiters and were skipped */
+    struct csv_shape first_row; /* csv: the first record below a header */
+    unsigned words;       /* csv: how many keys in a row have been no codes, unlike the first */
     bool needs_multiline; /* csv: an import would take the exported row for joined rows */
     size_t keyless_len;   /* deb822: the length of the last stanza if it only lacks a key field */
-    struct json_scan json;
+    size_t json_tried;    /* the length at which the record was found to be incomplete, or 0 */
     enum json_position json_position;
     struct json_member json_members[2 + KEY_FIELDS_MAX]; /* those of an envelope, then the key's */
     bool valid_utf8; /* the caller feeds only UTF-8 that it has checked */
@@ -202,14 +170,14 @@ struct splitter {
  * key_template_parse() must accept its `key_field`. */
 void splitter_init(struct splitter *s, const struct splitter_options *options);
 void splitter_fini(struct splitter *s);
-/* Returns the splitter to its initial state, but keeps its buffer. */
-void splitter_reset(struct splitter *s);
 
 /* Returns space for at least FORMAT_CHUNK more bytes, or NULL if there is no memory. Call it only
  * after splitter_next() has returned 0. */
 uint8_t *splitter_reserve(struct splitter *s, size_t *ret_space);
 /* Adds the `len` bytes that the caller has written to the reserved space. */
 void splitter_filled(struct splitter *s, size_t len);
+/* Copies bytes into the buffer instead. Returns false if there is no memory. */
+bool splitter_feed(struct splitter *s, const void *bytes, size_t len);
 /* Marks the end of the file. */
 void splitter_end(struct splitter *s);
 
@@ -217,9 +185,8 @@ void splitter_end(struct splitter *s);
  * remedy. Returns:
  * - 1 for a record.
  * - 0 if more bytes are needed or, after splitter_end(), if no record is left.
- * - KHO_EMALFORMED, KHO_EKEYSIZE or KHO_EVALUESIZE if a bad record was skipped. The next call
- *   continues after it.
- * - -ENOMEM if a record that may be valid was skipped.
+ * - KHO_EMALFORMED or KHO_EKEYSIZE if a bad record was skipped. The next call continues after it.
+ * - KHO_EVALUESIZE if a record is too long. No records follow.
  * - -EINVAL if the rest of the file cannot be read, for example because the header lacks the key's
  *   column or a .kho file is corrupt. No records follow. */
 int splitter_next(struct splitter *s, struct format_record *ret_record);
@@ -229,12 +196,30 @@ int splitter_next(struct splitter *s, struct format_record *ret_record);
  */
 bool splitter_saw_end_marker(const struct splitter *s);
 
+/* Returns the end of `text` if [at, end) begins with it, and otherwise `at`. */
+static inline const uint8_t *format_skip_text(const uint8_t *at, const uint8_t *end,
+                                              const char *text)
+{
+    const uint8_t *next = at;
+    for (; *text != '\0'; text++, next++)
+        if (next == end || *next != (uint8_t)*text)
+            return at;
+    return next;
+}
+
+/* Stores the end of the bytes after the scanned record that a format may inspect, which are at most
+ * 64 KiB. Returns false if more of them can arrive. */
+bool splitter_ahead(const struct splitter *s, const uint8_t **ret_end);
+/* Returns the length of the longest prefix that is valid UTF-8 and has no NUL. */
+size_t detect_utf8_prefix(const uint8_t *bytes, size_t len);
 /* Returns the first CR or LF in [from, to), or `to` if there is none. */
 const uint8_t *format_find_line_end(const uint8_t *from, const uint8_t *to);
 /* A helper for the formats' callbacks. Finds the next complete line. It is [s->scan, *ret_end)
  * without its terminator, and the following line starts at *ret_next. Returns false if more bytes
  * are needed. */
 bool splitter_line(struct splitter *s, size_t *ret_end, size_t *ret_next);
+/* Discards the byte order marks at s->begin. Returns false if more bytes are needed. */
+bool splitter_skip_bom(struct splitter *s);
 /* Discards the bytes [begin, to). */
 void splitter_skip(struct splitter *s, size_t to);
 /* Returns true if the range holds only spaces, tabs and carriage returns. */

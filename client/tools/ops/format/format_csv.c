@@ -2,16 +2,16 @@
  * without its line end and its marks. Rows with only empty fields are skipped.
  *
  * The header is the first row that names the key's column. That also shows the delimiter. The rows
- * above it are titles, unless one is as full as the header. If the key is a column's number, the
- * options must say whether the first row is a header.
+ * above it are titles, unless one has its shape. If the key is a column's number, the options must
+ * say whether the first row is a header.
  *
- * Failure: a row is reported and skipped unless it has the header's number of columns, or if
- * several of its lines are complete rows. Reading ends at a row that may be another header, because
- * the rows below it could have their keys in another column. */
+ * Failure: a row is reported and skipped if it lacks the header's number of columns, if several of
+ * its lines are rows, or if it may be a second header or a footer (csv_shape.h). Reading ends at a
+ * doubt that concerns the other rows too. */
 #include "client/tools/ops/format/format.h"
 
+#include <ctype.h>
 #include <errno.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
@@ -20,32 +20,26 @@
 #include <internal/base/units.h>
 #include <kho/error.h>
 
-#include "client/tools/ops/base/escape.h"
+#include "client/tools/ops/format/field_name.h"
 
-enum { TITLES_MAX_BYTES = 64 << 10, ADVICE_MAX = 400 };
+enum { TITLES_MAX_BYTES = 64 << 10, FOOTER_ROWS_MAX = 5 };
 
 static bool csv_scan(struct splitter *s)
 {
     for (;;) {
         /* Where files were concatenated, a byte order mark would become a part of the next row. */
-        size_t len = kho_min(s->end - s->begin, strlen(FORMAT_BOM));
-        if (s->scan == s->begin && !s->overlong &&
-            memcmp(s->bytes + s->begin, FORMAT_BOM, len) == 0) {
-            if (len < strlen(FORMAT_BOM) && !s->ended)
-                return false;
-            if (len == strlen(FORMAT_BOM)) {
-                splitter_skip(s, s->begin + len);
-                continue;
-            }
-        }
+        if (s->scan == s->begin && !splitter_skip_bom(s))
+            return false;
 
         const uint8_t *end =
-            csv_find_row_end(&s->csv, s->bytes + s->scan, s->bytes + s->end, &s->mode);
-        s->value_end = s->scan = (size_t)(end - s->bytes);
-        bool has_row = s->scan > s->begin || s->overlong;
+            csv_find_row_end(&s->csv, s->bytes + s->scan, s->bytes + s->end, &s->csv_scan);
+        s->scan = (size_t)(end - s->bytes);
+        end = csv_row(&s->csv, s->bytes + s->begin, s->scan - s->begin).row_end;
+        s->value_end = (size_t)(end - s->bytes);
+        bool has_row = s->scan > s->begin;
         if (s->scan == s->end) {
             /* DOS ends a file with the byte 0x1A, even one whose last row has no line end. */
-            s->value_end -= s->ended && s->scan > s->begin + 1 && end[-1] == 0x1A;
+            s->value_end -= s->ended && s->value_end > s->begin + 1 && end[-1] == 0x1A;
             return s->ended && has_row;
         }
 
@@ -59,21 +53,21 @@ static bool csv_scan(struct splitter *s)
 /* Returns true if a row has only empty fields. DOS ends a file with the byte 0x1A. */
 static bool is_empty(const struct splitter *s, const uint8_t *at, const uint8_t *end)
 {
-    const uint8_t delimiter = s->csv.delimiter;
-    while (at < end && (*at == ' ' || *at == '\t' || *at == 0x1A || *at == delimiter ||
-                        (delimiter == 0 && memchr(CSV_DELIMITERS, *at, 4) != NULL) ||
-                        (end - at >= 2 && memcmp(at, "\"\"", 2) == 0)))
-        at += *at == '"' ? 2 : 1;
+    const char *filler = *s->csv.delimiter != '\0' ? " \t\r\x1A" : " \r\x1A" CSV_DELIMITERS;
+    for (const uint8_t *before = NULL; at != before;) {
+        before = at;
+        at = format_skip_text(format_skip_text(at, end, s->csv.delimiter), end, "\"\"");
+        at += at < end && *at != '\0' && strchr(filler, *at) != NULL;
+    }
     return at == end;
 }
 
 /* Returns the delimiter of Excel's line "sep=;", which may be quoted, or 0 for another row. */
-static uint8_t parse_sep_line(const uint8_t *row, size_t len)
+static char parse_sep_line(const uint8_t *row, size_t len)
 {
     size_t quote = len == 7 && row[0] == '"' && row[6] == '"';
-    if (len != 5 + 2 * quote || strncasecmp((const char *)row + quote, "sep=", 4) != 0)
-        return 0;
-    return csv_delimiter_parse((const char[]){(char)row[quote + 4], '\0'});
+    bool found = len == 5 + 2 * quote && strncasecmp((const char *)row + quote, "sep=", 4) == 0;
+    return found && strchr("\"'", row[quote + 4]) == NULL ? (char)row[quote + 4] : '\0';
 }
 
 /* --- Finding the header ----------------------------------------------------------------------- */
@@ -88,18 +82,13 @@ static const char *header_name(const struct splitter *s)
     return NULL;
 }
 
-struct shape {
-    size_t columns; /* 0 if the quotes are malformed */
-    size_t filled;  /* the columns that are not empty */
-};
-
-static struct shape shape_of(struct csv_row row)
+/* Stores the dialect with the `n`th delimiter that the file may have, if there are so many. */
+static bool try_dialect(const struct splitter *s, size_t n, struct csv_dialect *ret_dialect)
 {
-    uint8_t buffer[KHO_KEY_MAX + 1];
-    size_t filled = 0;
-    while (csv_row_next(&row))
-        filled += *csv_row_name(&row, buffer) != '\0';
-    return row.problem == NULL ? (struct shape){row.count, filled} : (struct shape){0};
+    *ret_dialect = s->csv;
+    if (*s->csv.delimiter != '\0')
+        return n == 0;
+    return (*ret_dialect->delimiter = CSV_DELIMITERS[n]) != '\0';
 }
 
 /* Finds the first of the fullest rows above the current one. Unless `columns` is 0, only rows with
@@ -110,10 +99,10 @@ static size_t find_fullest_title(const struct splitter *s, const struct csv_dial
     size_t filled = 0;
     for (size_t at = s->begin, len; at < s->value_end; at += len + 1) {
         const uint8_t *begin = s->bytes + at;
-        unsigned mode = CSV_FIELD;
-        len = (size_t)(csv_find_row_end(dialect, begin, s->bytes + s->value_end, &mode) - begin);
+        struct csv_scan scan = {0};
+        len = (size_t)(csv_find_row_end(dialect, begin, s->bytes + s->value_end, &scan) - begin);
 
-        const struct shape shape = shape_of(csv_row(dialect, begin, len));
+        const struct csv_shape shape = csv_shape_of(csv_row(dialect, begin, len));
         if (shape.filled > filled && (columns == 0 || shape.columns == columns)) {
             filled = shape.filled;
             *ret_row = csv_row(dialect, begin, len);
@@ -123,38 +112,22 @@ static size_t find_fullest_title(const struct splitter *s, const struct csv_dial
 }
 
 /* Lists an option --key for each of the first columns of a row. */
-static const char *list_keys(struct csv_row row, char text[ADVICE_MAX])
+static const char *list_keys(struct csv_row row, char advice[FIELD_ADVICE_MAX])
 {
     uint8_t buffer[KHO_KEY_MAX + 1];
-    size_t len = 0;
-    *text = '\0';
-    while (csv_row_next(&row)) {
-        const char *name = csv_row_name(&row, buffer);
-        if (*name == '\0')
-            continue;
-
-        size_t space = ADVICE_MAX - sizeof ", ..." - len;
-        size_t added = (size_t)snprintf(text + len, space, "%s--key%c%s", len > 0 ? ", " : "",
-                                        *name == '-' ? '=' : ' ', shell_word(name).text);
-        if (added >= space) {
-            snprintf(text + len, sizeof ", ...", "%s...", len > 0 ? ", " : "");
-            break;
-        }
-        len += added;
-    }
-    return text;
+    for (*advice = '\0'; csv_row_next(&row);)
+        field_name_advise(advice, csv_row_name(&row, buffer));
+    return advice;
 }
 
 /* Refuses a file whose rows so far have no header. The advice has the names of the fullest one. */
 static int refuse_without_header(struct splitter *s)
 {
-    const char given[] = {(char)s->csv.delimiter, '\0'};
-    char keys[ADVICE_MAX] = "--key NAME";
+    char keys[FIELD_ADVICE_MAX] = "--key NAME";
+    struct csv_dialect dialect;
+    struct csv_row row;
     size_t most = 0;
-    for (const char *c = *given != '\0' ? given : CSV_DELIMITERS; *c != '\0'; c++) {
-        const struct csv_dialect dialect = {.delimiter = (uint8_t)*c,
-                                            .no_quotes = s->csv.no_quotes};
-        struct csv_row row;
+    for (size_t n = 0; try_dialect(s, n, &dialect); n++) {
         size_t filled = find_fullest_title(s, &dialect, 0, &row);
         if (filled > most)
             list_keys(row, keys);
@@ -174,36 +147,33 @@ static int refuse_without_header(struct splitter *s)
                          header_name(s), keys, hint);
 }
 
-/* Sets the delimiter with which a row is the header, or the first row that the options describe.
- * Returns 1, 0 if there is none, or -EINVAL if there are two. */
+/* Sets the delimiter with which a row is the header. Returns 1, 0 if there is none, or -EINVAL if
+ * there are two. */
 static int choose_delimiter(struct splitter *s, const uint8_t *bytes, size_t len)
 {
-    const char given[] = {(char)s->csv.delimiter, '\0'}, *name = header_name(s);
-    struct csv_dialect dialect = s->csv;
-    uint8_t chosen = 0;
+    struct csv_dialect dialect;
+    char chosen = '\0';
     bool found = false;
 
     /* A tab is rare within a field, so it needs no comparison with the others. */
-    for (const char *c = *given != '\0' ? given : CSV_DELIMITERS; *c != '\0' && chosen != '\t';
-         c++) {
-        dialect.delimiter = (uint8_t)*c;
+    for (size_t n = 0; chosen != '\t' && try_dialect(s, n, &dialect); n++) {
         const struct csv_row row = csv_row(&dialect, bytes, len);
-        if (name != NULL && csv_row_find(row, name, &(size_t){0}) == 0)
+        if (header_name(s) != NULL && csv_row_find(row, header_name(s), &(size_t){0}) == 0)
             continue;
 
         found = true;
-        if (shape_of(row).columns < 2)
+        if (csv_shape_of(row).columns < 2)
             continue;
-        if (chosen != 0)
+        if (chosen != '\0')
             return splitter_fail(s, s->line, -EINVAL,
                                  "the first row has two delimiters; give --delimiter '%c' or "
-                                 "--delimiter '%c'",
-                                 chosen, *c);
-        chosen = (uint8_t)*c;
+                                 "--delimiter '%s'",
+                                 chosen, dialect.delimiter);
+        chosen = *dialect.delimiter;
     }
 
-    if (found && *given == '\0')
-        s->csv.delimiter = chosen != 0 ? chosen : s->options.format == &format_tsv ? '\t' : ',';
+    if (found && *s->csv.delimiter == '\0')
+        *s->csv.delimiter = chosen != '\0' ? chosen : s->options.format == &format_tsv ? '\t' : ',';
     return found;
 }
 
@@ -211,20 +181,24 @@ static int choose_delimiter(struct splitter *s, const uint8_t *bytes, size_t len
 static int skip_titles(struct splitter *s)
 {
     const size_t header = s->value_end;
-    const struct shape shape = shape_of(csv_row(&s->csv, s->bytes + header, s->scan - header));
+    const struct csv_shape shape =
+        csv_shape_of(csv_row(&s->csv, s->bytes + header, s->scan - header));
     const uint64_t first_line = s->line;
     struct csv_row title = {0};
-    char keys[ADVICE_MAX];
+    char keys[FIELD_ADVICE_MAX];
 
     /* In a list of countries, the record of Indonesia has a field "ID". */
-    size_t filled = find_fullest_title(s, &s->csv, shape.columns, &title);
+    const size_t filled = find_fullest_title(s, &s->csv, shape.columns, &title);
+    const bool is_full = filled > 0 && filled >= shape.filled;
     splitter_skip(s, header);
-    if (filled > 0 && filled >= shape.filled)
+    if (is_full || (2 * filled > shape.filled && !s->options.force_header))
         return splitter_fail(s, s->line, -EINVAL,
-                             "this row has a field \"%.60s\", but is below another complete row; "
-                             "delete the lines above it if it is the header, or else name the "
-                             "key's column (%s), or give --no-header",
-                             header_name(s), list_keys(title, keys));
+                             "this row has a field \"%.60s\", but a row above it has its shape; %s "
+                             "if it is the header, or else name the key's column (%s), or give "
+                             "--no-header",
+                             header_name(s),
+                             is_full ? "delete the lines above it" : "give --header",
+                             list_keys(title, keys));
 
     s->title_lines = s->line - first_line;
     s->scan = header;
@@ -237,7 +211,7 @@ static int csv_start(struct splitter *s)
     for (;;) {
         const uint8_t *row = s->bytes + s->value_end;
         const uint8_t *end =
-            csv_find_row_end(&s->csv, s->bytes + s->scan, s->bytes + s->end, &s->mode);
+            csv_find_row_end(&s->csv, s->bytes + s->scan, s->bytes + s->end, &s->csv_scan);
         const size_t len = (size_t)(end - row);
         s->scan = (size_t)(end - s->bytes);
         if (len > KHO_VALUE_MAX)
@@ -246,19 +220,25 @@ static int csv_start(struct splitter *s)
                                  "--format");
         if (s->scan == s->end && !s->ended)
             return 0;
-        s->mode = CSV_FIELD;
+        s->csv_scan = (struct csv_scan){0};
 
         /* Empty rows and Excel's line for the delimiter are no titles. */
-        const uint8_t separator = parse_sep_line(row, len);
+        const char separator = parse_sep_line(row, len);
         const bool is_last = s->scan == s->end;
         if (s->value_end == s->begin && (separator != 0 || is_empty(s, row, end))) {
             s->csv.sep_line |= separator != 0;
-            s->csv.delimiter = s->csv.delimiter != 0 ? s->csv.delimiter : separator;
+            *s->csv.delimiter = *s->csv.delimiter != '\0' ? *s->csv.delimiter : separator;
             splitter_skip(s, s->scan + !is_last);
             if (is_last)
                 return 1;
             continue;
         }
+
+        if (s->options.no_header && *s->csv.delimiter == '\0' &&
+            (*s->csv.delimiter = s->options.name_delimiter) == '\0')
+            return splitter_fail(s, s->line, -EINVAL,
+                                 "without a header, nothing shows the delimiter; give it, as in "
+                                 "--delimiter ',' or --delimiter tab");
 
         const bool is_known =
             header_name(s) != NULL || s->options.no_header || s->options.force_header;
@@ -277,7 +257,7 @@ static int csv_start(struct splitter *s)
  * -EINVAL. */
 static int choose_key_columns(struct splitter *s, uint64_t line)
 {
-    char keys[ADVICE_MAX];
+    char keys[FIELD_ADVICE_MAX];
     for (size_t i = 0; i < s->key_template.count; i++) {
         const char *name = s->key_template.fields[i];
         size_t found = s->header != NULL ? csv_row_find(csv_row(&s->csv, s->header, s->header_len),
@@ -305,38 +285,69 @@ static int choose_key_columns(struct splitter *s, uint64_t line)
 
 /* --- Records ---------------------------------------------------------------------------------- */
 
-/* Returns true if several lines of a row would be complete rows without the quotes. */
+/* Returns true if several lines of a row would be rows without the quotes. */
 static bool joins_rows(const struct splitter *s, const struct format_record *record)
 {
     const uint8_t *at = record->value, *end = at + record->value_len;
-    size_t rows = 0;
-    if (format_find_line_end(at, end) == end)
+    if (format_find_line_end(at, end) == end || memchr(at, '"', record->value_len) == NULL)
         return false;
 
     /* Excel ends a row with CRLF, but a line within a cell with LF. */
-    if (s->value_end < s->scan && s->bytes[s->value_end] == '\r' &&
-        memchr(at, '\r', record->value_len) == NULL)
+    if (s->bytes[s->scan - 1] == '\r' && memchr(at, '\r', record->value_len) == NULL)
         return false;
 
-    while (at < end) {
-        const uint8_t *line = at;
-        size_t columns = 1;
-        for (; at < end && !format_is_line_end(*at); at++)
-            columns += *at == s->csv.delimiter;
-        rows += at > line && columns == s->csv.columns;
-        at += at < end;
+    struct csv_dialect unquoted = s->csv;
+    size_t rows = 0;
+    unquoted.no_quotes = true;
+    for (const uint8_t *line_end; at < end; at = line_end + (line_end < end)) {
+        line_end = csv_find_row_end(&unquoted, at, end, &(struct csv_scan){0});
+        struct csv_row line = csv_row(&unquoted, at, (size_t)(line_end - at));
+        while (at < line_end && csv_row_next(&line))
+            continue;
+        rows += line.count == s->csv.columns || (s->csv.allow_ragged && line.count > 1);
     }
     return rows > 1;
 }
 
+/* Checks a row of a file without a header, in which nothing confirms the dialect. `key` has the
+ * first part of the row's key. Returns 0 or -EINVAL. */
+static int check_dialect(struct splitter *s, const struct format_record *record,
+                         const struct csv_row *key)
+{
+    struct csv_row first = csv_row(&s->csv, record->value, record->value_len);
+    csv_row_next(&first);
+    const bool is_whole = s->csv.columns == 1 && *s->csv.delimiter != *CSV_NO_DELIMITER;
+    const bool is_assumed = *s->options.csv.delimiter == '\0' && !s->csv.sep_line;
+    const uint8_t *at = first.text == first.begin
+                            ? first.begin
+                            : memchr(first.text, '"', (size_t)(first.end - first.text));
+    for (; at != NULL && at < first.end; at++)
+        if (is_whole ? *at < 0x80 && !isalnum(*at) && strchr("-_./@+\"", *at) == NULL
+                     : is_assumed && *s->csv.delimiter != '\t' &&
+                           (*at < ' ' || strchr(",;|^~", *at) != NULL))
+            return splitter_fail(s, record->line, -EINVAL,
+                                 "the first field has the byte 0x%02X ('%c'), which may be a part "
+                                 "of the delimiter; give the whole delimiter, as in --delimiter "
+                                 "';', or --delimiter none if the file has one column",
+                                 *at, isprint(*at) ? *at : '?');
+
+    if (!s->csv.backslashes && !s->options.literal &&
+        (first.row_end[-1] == '\\' || memchr(key->begin, '\\', (size_t)(key->end - key->begin))))
+        return splitter_fail(s, record->line, -EINVAL,
+                             "the row has a backslash in its key or at its end; give "
+                             "--backslash-escapes if it begins an escape, as in the exports of "
+                             "MySQL, or --literal if it is text");
+    return 0;
+}
+
 /* Checks the syntax of a row, and finds the fields of its key. The first row sets the number of
- * columns. Returns 0 or KHO_EMALFORMED. */
+ * columns. Returns 0, KHO_EMALFORMED or -EINVAL. */
 static int split_row(struct splitter *s, const struct format_record *record,
                      struct csv_row ret_keys[KEY_FIELDS_MAX])
 {
     struct csv_row row = csv_row(&s->csv, record->value, record->value_len);
     size_t found = 0;
-    ret_keys[0] = row;
+    ret_keys[0] = (struct csv_row){.begin = record->value, .end = record->value};
     while (csv_row_next(&row))
         for (size_t i = 0; i < s->key_template.count; i++)
             if (row.count == s->columns[i] + 1) {
@@ -344,15 +355,28 @@ static int split_row(struct splitter *s, const struct format_record *record,
                 found++;
             }
 
-    if (row.problem != NULL)
-        return splitter_fail(s, record->line, KHO_EMALFORMED, "%s, or give --no-quotes",
-                             row.problem);
-    if (s->csv.columns == 0)
+    const struct csv_row *key = &ret_keys[0];
+    if (s->csv.columns == 0 && row.problem == NULL)
         s->csv.columns = row.count;
-    if (row.count != s->csv.columns && !s->csv.allow_ragged)
+    if (s->options.no_header && !s->options.checks_export && check_dialect(s, record, key) < 0)
+        return -EINVAL;
+
+    const char *problem = row.problem;
+    const bool is_ragged = row.count != s->csv.columns && !s->csv.allow_ragged;
+    if ((problem != NULL || is_ragged) && !s->csv.backslashes && !s->options.literal &&
+        (s->after_backslash || memchr(record->value, '\\', record->value_len) != NULL))
+        problem = "the row that begins here is malformed, and it or the row above has a backslash; "
+                  "give --backslash-escapes if that begins an escape, as in the exports of MySQL, "
+                  "or else correct the row";
+    s->after_backslash = record->value_len > 0 && record->value[record->value_len - 1] == '\\';
+
+    if (problem != NULL)
+        return splitter_fail(s, record->line, KHO_EMALFORMED, "%s%s", problem,
+                             problem == row.problem ? ", or give --no-quotes" : "");
+    if (is_ragged)
         return splitter_fail(s, record->line, KHO_EMALFORMED,
                              "the row has %zu column%s instead of %zu; correct or delete it, or "
-                             "give --accept-ragged",
+                             "give --accept-ragged unless a line break has cut a row",
                              row.count, row.count == 1 ? "" : "s", s->csv.columns);
     if (found < s->key_template.count)
         return splitter_fail(s, record->line, KHO_EMALFORMED,
@@ -360,126 +384,120 @@ static int split_row(struct splitter *s, const struct format_record *record,
                              row.count);
 
     /* A file that encloses a key in quotes evidently means its quotes. */
-    const struct csv_row *key = &ret_keys[0];
     s->needs_multiline =
-        joins_rows(s, record) && (key->begin == key->end || *key->begin != '"' ||
-                                  format_find_line_end(key->begin, key->end) != key->end);
-    if (s->options.checks_export)
-        return 0;
-    if (s->needs_multiline && !s->options.allow_multiline)
+        (key->text == key->begin || format_find_line_end(key->begin, key->end) != key->end) &&
+        joins_rows(s, record);
+    if (s->needs_multiline && !s->options.allow_multiline && !s->options.checks_export)
         return splitter_fail(s, record->line, KHO_EMALFORMED,
                              "quotes join several complete rows into the one that begins here; "
                              "give --no-quotes if they are ordinary characters, or "
                              "--accept-multiline if a field has several lines");
-
-    /* Without a header, nothing else shows that a single column is a whole row. */
-    if (row.count == 1 && s->options.no_header && s->csv.delimiter != CSV_NO_DELIMITER &&
-        *record->value != '"')
-        for (const char *c = CSV_DELIMITERS ":^~ \x01\x1F"; *c != '\0'; c++)
-            if (memchr(record->value, *c, record->value_len) != NULL)
-                return splitter_fail(s, record->line, KHO_EMALFORMED,
-                                     "the row may have several columns; give --delimiter '%s', or "
-                                     "--delimiter none if the file has one column",
-                                     csv_delimiter_name((uint8_t)*c, (char[2]){0}));
     return 0;
-}
-
-/* Returns a name's bit in s->header_name_bits, which does not depend on the letter case. */
-static uint64_t name_bit(const char *name)
-{
-    const uint8_t first = (uint8_t)*name;
-    return UINT64_C(1) << (strlen(name) * 7 + (first < 0x80 ? first & 0x1F : 0)) % 64;
 }
 
 static int read_header(struct splitter *s, const struct format_record *record)
 {
     struct csv_row keys[KEY_FIELDS_MAX];
-    s->header = malloc(record->value_len);
+    s->header = malloc(record->value_len + 1);
     if (s->header == NULL)
         return splitter_fail(s, record->line, -EINVAL, "there is not enough memory for the header");
     memcpy(s->header, record->value, record->value_len);
     s->header_len = record->value_len;
 
-    for (struct csv_row row = csv_row(&s->csv, s->header, s->header_len); csv_row_next(&row);)
-        s->header_name_bits |= name_bit(csv_row_name(&row, s->key));
-    return choose_key_columns(s, record->line) < 0 || split_row(s, record, keys) < 0 ? -EINVAL : 0;
+    if (choose_key_columns(s, record->line) < 0 || split_row(s, record, keys) < 0)
+        return -EINVAL;
+    s->key_name = csv_row_name(&keys[0], s->key_name_buffer);
+    return 0;
 }
 
-/* Returns true if a key reads like the name of a column, a total, or a remark below a table. */
-static bool is_label(const char *key, struct csv_row row)
+/* Finds the next row that is not empty. Returns 1, 0 if there is none, or -EAGAIN. */
+static int peek_row(const struct splitter *s, struct csv_shape *ret_shape)
 {
-    static const char *const words[] = {
-        "id", "code", "key", "no", "number", "name", "total", "totals", "subtotal", "sum",  "count",
-        "số", "so",   "mã",  "ma", "stt",    "cccd", "cmnd",  "tên",    "tổng",     "tong", "cộng"};
-    char text[KHO_KEY_MAX + 1], *rest = text;
-    snprintf(text, sizeof text, "%s", key);
-    for (const char *word; (word = strsep(&rest, " _.:/")) != NULL;)
-        for (size_t i = 0; i < KHO_COUNT_OF(words); i++)
-            if (csv_names_equal(word, words[i]))
-                return true;
-
-    /* Database tools underline the header. */
-    const struct shape shape = shape_of(row);
-    return key[strspn(key, "-:")] == '\0' ||
-           (shape.columns > 1 && shape.filled == 1 && strchr(key, ' ') != NULL);
+    const uint8_t *at = s->bytes + s->scan, *end;
+    for (const bool is_final = splitter_ahead(s, &end);; at++) {
+        const uint8_t *begin = at;
+        at = csv_find_row_end(&s->csv, at, end, &(struct csv_scan){0});
+        if (at == end && !is_final)
+            return -EAGAIN;
+        *ret_shape = csv_shape_of(csv_row(&s->csv, begin, (size_t)(at - begin)));
+        if (at == end || !is_empty(s, begin, at))
+            return !is_empty(s, begin, at);
+    }
 }
 
-/* Tells the records below a header from further headers and from footers. `field` has the first
- * part of the row's key. Returns 1 for a record, 0 for the same header again, or -EINVAL. */
-static int check_is_record(struct splitter *s, const struct format_record *record,
-                           const struct csv_row *field)
+/* Tells the records below a header from further headers and from a footer. `key` is the first part
+ * of the row's key. Returns 1 for a record, 0 for the same header again, or an error. */
+static int check_is_record(struct splitter *s, const struct format_record *record, const char *key)
 {
     const struct csv_row row = csv_row(&s->csv, record->value, record->value_len);
     const struct csv_row header = csv_row(&s->csv, s->header, s->header_len);
-    const char *key = csv_row_name(field, s->key);
-    const size_t len = strlen(key);
-    struct csv_keys *keys = &s->keys;
+    const uint64_t bit = UINT64_C(1) << s->columns[0] % 64;
+    const bool is_code = csv_is_code(key), is_first = s->first_row.columns == 0;
+    const bool is_odd = !is_code && (s->first_row.codes & bit) != 0 && s->words < FOOTER_ROWS_MAX;
 
-    const bool may_be_name = (s->header_name_bits & name_bit(key)) != 0;
-    if (s->csv.columns > 1 && may_be_name && csv_rows_have_same_names(row, header)) {
+    /* Concatenated files repeat the header, perhaps with other columns or in another order. */
+    const bool is_name = is_code == csv_is_code(s->key_name) && field_names_equal(key, s->key_name);
+    const size_t same = is_name ? csv_rows_count_same_names(row, header) : 0;
+    if (same == s->csv.columns && same > 1) {
         s->repeated_headers++;
         return 0;
     }
-    if (s->options.force_header || len == 0)
+    if (s->options.force_header || *key == '\0')
         return 1;
 
-    /* A header or a footer in other words shows only as a label in a column of codes. Forms number
-     * their columns in parentheses, and psql counts its rows in them. */
-    const bool is_aside = *key == '(' && key[len - 1] == ')';
-    const bool is_code =
-        !is_aside && strpbrk(key, "0123456789") != NULL && key[strcspn(key, " /")] != ' ';
-    if (is_code)
-        keys->codes++;
-    else if (keys->words == 0 && (is_aside || is_label(key, row)))
-        keys->label_line = keys->label_line != 0 ? keys->label_line : record->line;
-    else if (keys->words++ == 0)
-        keys->word_line = record->line;
-
-    const bool has_label = keys->label_line != 0 && keys->codes > 0 && keys->words == 0;
-    if (has_label && is_code)
-        return splitter_fail(s, keys->label_line, -EINVAL,
-                             "this row has a label above a column of codes, so it may be a second "
-                             "row of the header; delete it, or give --header if it is a record");
-
-    const char *name = may_be_name && !is_code ? header_name(s) : NULL;
     size_t column;
-    if (has_label || (name != NULL && csv_row_find(header, key, &column) > 0 &&
-                      csv_row_find(row, name, &column) > 0))
+    if (is_name ? same > 1 || (is_odd && (s->first_row.letters & bit) == 0)
+                : (is_odd || (!is_code && record->value_len == s->header_len)) &&
+                      csv_row_find(header, key, &column) > 0 &&
+                      csv_row_find(row, s->key_name, &column) > 0)
         return splitter_fail(s, record->line, -EINVAL,
-                             "the row with the key \"%.60s\" may be a footer or another header, so "
-                             "the import ends here; delete a footer, import concatenated files one "
-                             "by one, or give --header if all further rows are records",
-                             key);
+                             "the row has names of the header, so it may begin another table; "
+                             "import concatenated files one by one, or give --header if all "
+                             "further rows are records");
+
+    int rc = 0;
+    if (is_first || is_odd) {
+        struct csv_shape shape = csv_shape_of(row), next;
+        if (is_first ? csv_may_be_header(&shape, NULL, bit)
+                     : csv_may_be_footer(&shape, &s->first_row, bit)) {
+            if ((rc = peek_row(s, &next)) < 0)
+                return rc;
+            rc = is_first ? rc == 1 && csv_may_be_header(&shape, &next, bit) : rc == 0;
+        }
+        s->first_row = is_first && rc == 0 ? shape : s->first_row;
+    }
+
+    /* Once a code follows a word, words are usual keys. */
+    s->words = is_odd ? s->words + 1 : s->words > 0 ? FOOTER_ROWS_MAX : 0;
+    if (rc == 1)
+        return splitter_fail(s, record->line, KHO_EMALFORMED,
+                             "the row with the key \"%.60s\" is unlike the records, so it may be "
+                             "%s; delete it, or give --header if it is a record",
+                             key, is_first ? "a second row of the header" : "a footer");
     return 1;
+}
+
+/* Removes the marks of a row that has an apostrophe. Returns 0 or -EINVAL. */
+static int unmark(struct splitter *s, struct format_record *record)
+{
+    struct csv_row row = csv_row(&s->csv, record->value, record->value_len);
+    if (!s->options.bare_marks && !s->csv.backslashes && csv_row_next_bare_mark(&row) != NULL)
+        return splitter_fail(
+            s, record->line, -EINVAL,
+            "column %zu has an apostrophe before a formula; give --literal if the "
+            "apostrophe is text, or --unmark if an export of kho 0.6.0 has added it",
+            row.count);
+    record->value_len =
+        csv_unmark(&s->csv, s->bytes + s->begin, record->value_len, s->options.bare_marks);
+    s->value_end = s->begin + record->value_len;
+    return 0;
 }
 
 static int csv_key(struct splitter *s, struct format_record *record)
 {
-    if (!s->options.literal && !s->options.checks_export) {
-        size_t marks = csv_unmark(&s->csv, s->bytes + s->begin, record->value_len);
-        record->value_len -= marks;
-        s->marks += marks;
-    }
+    if (!s->options.literal && !s->options.checks_export && !s->waits &&
+        memchr(record->value, '\'', record->value_len) != NULL && unmark(s, record) < 0)
+        return -EINVAL;
 
     if (!s->header_done) {
         s->header_done = true;
@@ -495,7 +513,7 @@ static int csv_key(struct splitter *s, struct format_record *record)
     }
 
     /* Each of several concatenated files may begin with Excel's line for the delimiter. */
-    if (parse_sep_line(record->value, record->value_len) == s->csv.delimiter)
+    if (parse_sep_line(record->value, record->value_len) == *s->csv.delimiter)
         return 0;
 
     struct csv_row keys[KEY_FIELDS_MAX];
@@ -503,7 +521,7 @@ static int csv_key(struct splitter *s, struct format_record *record)
     if (rc < 0)
         return rc;
 
-    rc = s->header != NULL ? check_is_record(s, record, &keys[0]) : 1;
+    rc = s->header != NULL ? check_is_record(s, record, csv_row_name(&keys[0], s->key)) : 1;
     for (size_t i = 0; rc == 1 && i < s->key_template.count; i++)
         rc = splitter_add_key_field(s, record, i, s->key, csv_row_text(&keys[i], s->key));
     return rc;

@@ -12,29 +12,23 @@
 
 #include <kho/error.h>
 
-static bool is_space(uint8_t c)
-{
-    return c == ' ' || c == '\t' || c == '\r';
-}
+#include "client/tools/ops/format/key_field.h"
 
 static bool deb822_scan(struct splitter *s)
 {
     size_t end, next;
     while (splitter_line(s, &end, &next)) {
-        bool blank = !s->midline && format_is_blank(s->bytes + s->scan, s->bytes + end);
-        s->midline = false;
+        const bool blank = format_is_blank(s->bytes + s->scan, s->bytes + end);
         s->scan = next;
-        if (!blank) {
-            s->in_record = true;
+        if (!blank)
             s->value_end = end;
-        } else if (s->in_record) {
+        else if (s->value_end > s->begin ||
+                 end - s->begin > s->options.value_max + FORMAT_TERMINATORS_MAX)
             return true;
-        } else {
+        else
             splitter_skip(s, next);
-            s->overlong = false;
-        }
     }
-    return s->ended && s->in_record && s->scan == s->end;
+    return s->ended && s->value_end > s->begin;
 }
 
 /* Classifies one line of a stanza. Returns 1 for the key field, 0 for another field or a
@@ -42,7 +36,7 @@ static bool deb822_scan(struct splitter *s)
 static int match_line(const char *name, const uint8_t *line, const uint8_t *end,
                       const uint8_t **ret_text)
 {
-    if (is_space(*line))
+    if (format_is_blank(line, line + 1))
         return 0;
     const uint8_t *colon = memchr(line, ':', (size_t)(end - line));
     if (colon == NULL || colon == line)
@@ -50,22 +44,6 @@ static int match_line(const char *name, const uint8_t *line, const uint8_t *end,
     size_t len = strlen(name);
     *ret_text = colon + 1;
     return (size_t)(colon - line) == len && strncasecmp((const char *)line, name, len) == 0;
-}
-
-/* Adds the trimmed text to the key. Returns 1 or an error; an empty text is an error. */
-static int add_trimmed_text(struct splitter *s, struct format_record *record, size_t index,
-                            uint64_t line, const uint8_t *from, const uint8_t *to)
-{
-    while (from < to && is_space(*from))
-        from++;
-    while (to > from && is_space(to[-1]))
-        to--;
-    if (from == to)
-        return splitter_fail(
-            s, line, KHO_EKEYSIZE,
-            "the key field %.60s has no text on its first line; choose another field with --key",
-            s->key_template.fields[index]);
-    return splitter_add_key_field(s, record, index, from, (size_t)(to - from));
 }
 
 static int add_key_field(struct splitter *s, struct format_record *record, size_t index)
@@ -97,7 +75,9 @@ static int add_key_field(struct splitter *s, struct format_record *record, size_
                 name);
 
         if (rc == 1) {
-            found = add_trimmed_text(s, record, index, line, text, end);
+            size_t len = (size_t)(end - text);
+            text = key_field_trim(text, &len);
+            found = splitter_add_key_field(s, record, index, text, len);
             if (found < 0)
                 return found;
         }
@@ -121,7 +101,7 @@ static int deb822_key(struct splitter *s, struct format_record *record)
 
 const struct format format_deb822 = {
     .name = "deb822",
-    .suffixes = ".deb822 .dsc .changes .control",
+    .suffixes = ".deb822 .dsc .changes .control Packages Sources", /* as in apt's HOST_…_Packages */
     .default_key = "Package",
     .separator = "\n\n",
     .scan = deb822_scan,

@@ -9,10 +9,11 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include <jansson.h>
+#include <utf8proc.h>
+
+#include <internal/base/base.h>
 
 #include "client/tools/ops/format/format.h"
-#include "client/tools/ops/format/format_encoding.h"
 
 /* Returns the next byte, or 0 at the end. */
 static uint8_t peek(const struct json_text *text)
@@ -61,35 +62,30 @@ static bool skip_number(struct json_text *text)
     return skip_digits(text);
 }
 
-/* Skips the characters of a string up to a quote, an escape or a control character. */
-static void skip_characters(struct json_text *text)
-{
-    const uint8_t *at = text->begin;
-    while (at < text->end && *at != '"' && *at != '\\' && *at >= 0x20)
-        at++;
-    text->begin = at;
-}
-
 static bool skip_string(struct json_text *text)
 {
     if (!skip_byte(text, '"'))
         return false;
-    for (skip_characters(text); !skip_byte(text, '"'); skip_characters(text)) {
-        if (!skip_byte(text, '\\') || peek(text) == 0 || strchr("\"\\/bfnrtu", peek(text)) == NULL)
+    for (const uint8_t *at = text->begin;; at = text->begin) {
+        while (at < text->end && *at != '"' && *at != '\\' && *at >= 0x20)
+            at++;
+        text->begin = at;
+        if (!skip_byte(text, '\\'))
+            return skip_byte(text, '"');
+
+        if (peek(text) == 0 || strchr("\"\\/bfnrtu", peek(text)) == NULL)
             return false;
         for (int digits = *text->begin++ == 'u' ? 4 : 0; digits > 0; digits--, text->begin++)
             if (!isxdigit(peek(text)))
                 return false;
     }
-    return true;
 }
 
 static bool skip_word(struct json_text *text, const char *word)
 {
-    size_t len = strlen(word);
-    bool found = (size_t)(text->end - text->begin) >= len && memcmp(text->begin, word, len) == 0;
-    text->begin += found ? len : 0;
-    return found;
+    while (*word != '\0' && skip_byte(text, (uint8_t)*word))
+        word++;
+    return *word == '\0';
 }
 
 static bool skip_scalar(struct json_text *text)
@@ -98,7 +94,7 @@ static bool skip_scalar(struct json_text *text)
         return skip_string(text);
     if (peek(text) == '-' || isdigit(peek(text)))
         return skip_number(text);
-    return skip_word(text, "true") || skip_word(text, "false") || skip_word(text, "null");
+    return skip_word(text, peek(text) == 't' ? "true" : peek(text) == 'f' ? "false" : "null");
 }
 
 /* Skips a member's name and its colon. */
@@ -186,128 +182,130 @@ const char *json_text_check(struct json_text text, size_t *ret_offset)
     return error == NULL && *ret_offset < len ? "invalid UTF-8" : error;
 }
 
-/* jansson may report a failed allocation as a syntax error, so such failures are recorded here. */
-static _Thread_local bool out_of_memory;
-
-static void *json_allocate(size_t size)
+/* Returns the number in a valid escape such as \u00e0. */
+static int32_t unit_of(const uint8_t *escape)
 {
-    void *memory = malloc(size);
-    out_of_memory = out_of_memory || memory == NULL;
-    return memory;
-}
-
-static void json_release(void *memory)
-{
-    free(memory);
-}
-
-static void json_watch_allocations(void)
-{
-    json_set_alloc_funcs(json_allocate, json_release);
+    return (int32_t)strtol(memcpy((char[5]){""}, escape + 2, 4), NULL, 16);
 }
 
 ssize_t json_text_decode(struct json_text string, uint8_t *to, size_t space)
 {
-    const void *bytes = string.begin + 1;
-    size_t len = (size_t)(string.end - string.begin) - 2;
-    json_t *json = NULL;
-
-    /* Only a string with escapes needs jansson. Any other is just the bytes between its quotes. */
-    if (memchr(bytes, '\\', len) != NULL) {
-        static pthread_once_t once = PTHREAD_ONCE_INIT;
-        pthread_once(&once, json_watch_allocations);
-        out_of_memory = false;
-        json =
-            json_loadb((const char *)string.begin, len + 2, JSON_ALLOW_NUL | JSON_DECODE_ANY, NULL);
-        if (json == NULL || out_of_memory) {
-            json_decref(json);
-            return out_of_memory ? -ENOMEM : -EILSEQ;
+    static const char escapes[] = "\"\\/bfnrt", escaped[] = "\"\\/\b\f\n\r\t";
+    size_t len = 0;
+    for (const uint8_t *at = string.begin + 1; *at != '"'; at++) {
+        uint8_t bytes[4] = {*at};
+        size_t size = 1;
+        if (*at == '\\' && at[1] == 'u') {
+            int32_t c = unit_of(at);
+            if (c >> 10 == 0x36 && at[6] == '\\' && at[7] == 'u' && unit_of(at + 6) >> 10 == 0x37)
+                c = 0x10000 + ((c & 0x3FF) << 10) + (unit_of(at += 6) & 0x3FF);
+            if (!utf8proc_codepoint_valid(c))
+                return -EILSEQ;
+            size = (size_t)utf8proc_encode_char(c, bytes);
+            at += 5;
+        } else if (*at == '\\') {
+            bytes[0] = (uint8_t)escaped[strchr(escapes, *++at) - escapes];
         }
-        bytes = json_string_value(json);
-        len = json_string_length(json);
-    }
 
-    if (len <= space)
-        memcpy(to, bytes, len);
-    json_decref(json);
+        for (size_t i = 0; i < size; i++, len++)
+            if (len < space)
+                to[len] = bytes[i];
+    }
     return (ssize_t)len;
 }
 
-/* Takes `value`, or a value within it, if the member's path begins with `name`. Returns 0 or
- * -ENOMEM. */
-static int member_match(struct json_member *member, const char *name, size_t len,
-                        struct json_text value)
-{
-    const char *rest = member->path;
-    for (size_t i = 0; i < len; i++, rest++)
-        if (*rest != name[i] || *rest == '\0')
-            return 0;
+/* A member of an object, or an element of an array, which is named by its index. */
+struct entry {
+    char name[KHO_KEY_MAX + 1]; /* empty if it is invalid or too long, or contains a NUL */
+    struct json_text value;
+};
 
-    if (*rest == '\0') {
-        member->value = value;
-        member->exact = true;
-    } else if (*rest == '.' && !member->exact) {
-        struct json_member inner = {.path = rest + 1, .value = member->value};
-        if (json_text_parse(&value, &inner, 1) < 0)
-            return -ENOMEM;
-        member->value = inner.value;
-    }
-    return 0;
+/* Reads entry number `index`. Returns false if it is invalid or incomplete. */
+static bool read_entry(struct json_text *text, bool object, size_t index, struct entry *ret_entry)
+{
+    struct json_text quoted;
+    if ((index > 0 && !skip_punctuation(text, ',')) || (object && !skip_name(text, &quoted)))
+        return false;
+
+    ssize_t len = object ? json_text_decode(quoted, (uint8_t *)ret_entry->name, KHO_KEY_MAX)
+                         : snprintf(ret_entry->name, KHO_KEY_MAX, "%zu", index);
+    bool usable = len >= 0 && len <= KHO_KEY_MAX && !memchr(ret_entry->name, '\0', (size_t)len);
+    ret_entry->name[usable ? len : 0] = '\0';
+
+    skip_space(text);
+    ret_entry->value.begin = text->begin;
+    const bool valid = skip_value(text) == NULL;
+    ret_entry->value.end = text->begin;
+    return valid;
 }
 
-int json_text_parse(struct json_text *text, struct json_member *members, size_t count)
+/* Returns the rest of a member's path, which is empty or has a dot first, if that begins with
+ * `name`. Otherwise it returns NULL. */
+static const char *skip_path(const struct json_member *member, const char *name)
+{
+    const char *path = member->path;
+    for (const char *rest = path; member->folds || *path == *name; rest++) {
+        rest = strchrnul(rest, '.');
+        char part[KHO_KEY_MAX + 1];
+        *(char *)mempcpy(part, path, kho_min((size_t)(rest - path), KHO_KEY_MAX)) = '\0';
+        if (member->folds ? field_names_equal(part, name) : strcmp(part, name) == 0)
+            return rest;
+        if (*rest == '\0')
+            break;
+    }
+    return NULL;
+}
+
+/* Takes an entry's value, or a value within it, if the member's path begins with its name. */
+static void member_match(struct json_member *member, const struct entry *entry)
+{
+    const char *rest = skip_path(member, entry->name);
+    if (rest != NULL && *rest == '\0') {
+        member->value = entry->value;
+        member->exact = true;
+        member->matches++;
+    } else if (rest != NULL && !member->exact) {
+        struct json_text value = entry->value;
+        struct json_member inner = {rest + 1, member->value, .folds = member->folds};
+        json_text_parse(&value, &inner, 1);
+        member->value = inner.value;
+        member->matches += inner.matches;
+    }
+}
+
+bool json_text_parse(struct json_text *text, struct json_member *members, size_t count)
 {
     bool object = skip_punctuation(text, '{');
     if (!object && !skip_byte(text, '['))
         return skip_scalar(text);
 
     for (size_t index = 0; !skip_punctuation(text, object ? '}' : ']'); index++) {
-        char name[KHO_KEY_MAX];
-        struct json_text quoted, value;
-        if ((index > 0 && !skip_byte(text, ',')) || (object && !skip_name(text, &quoted)))
-            return 0;
-
-        /* An array's element is named by its index, so that a path can select it like a member. */
-        ssize_t len = object ? json_text_decode(quoted, (uint8_t *)name, sizeof name)
-                             : snprintf(name, sizeof name, "%zu", index);
-        if (len == -ENOMEM)
-            return -ENOMEM;
-
-        skip_space(text);
-        value.begin = text->begin;
-        if (skip_value(text) != NULL)
-            return 0;
-        value.end = text->begin;
-
-        /* A name that could not be decoded, or did not fit, is valid JSON but matches no path. */
-        for (size_t i = 0; i < count && len >= 0 && (size_t)len <= sizeof name; i++)
-            if (member_match(&members[i], name, (size_t)len, value) != 0)
-                return -ENOMEM;
+        struct entry entry;
+        if (!read_entry(text, object, index, &entry))
+            return false;
+        for (size_t i = 0; i < count; i++)
+            member_match(&members[i], &entry);
     }
-    return 1;
+    return true;
 }
 
-bool json_text_wraps_array(struct json_text text)
+bool json_text_advise(struct json_text object, const char *prefix, char advice[FIELD_ADVICE_MAX])
 {
-    size_t depth = 0;
-    uint8_t last = 0;
-    bool in_string = false;
-    for (const uint8_t *at = text.begin; at < text.end; at++) {
-        if (in_string) {
-            in_string = *at != '"';
-            at += *at == '\\';
-        } else if (!json_text_is_space(*at)) {
-            if (depth == 0 && *at != '{')
-                return false;
+    enum { PREFIX_MAX = 40 }; /* it also bounds the recursion */
+    struct entry entry;
+    char path[PREFIX_MAX + 1 + sizeof entry.name];
+    bool has_array = false;
+    if (strlen(prefix) > PREFIX_MAX || !skip_punctuation(&object, '{'))
+        return false;
 
-            /* At depth 2, the bracket before this brace has opened a member of the outer object. */
-            if (depth == 2 && last == '[' && *at == '{')
-                return true;
-            depth += *at == '{' || *at == '[';
-            depth -= *at == '}' || *at == ']';
-            in_string = *at == '"';
-            last = *at;
-        }
+    for (size_t index = 0; read_entry(&object, true, index, &entry); index++) {
+        const uint8_t first = *entry.value.begin;
+        snprintf(path, sizeof path, "%.40s%s%s", prefix, *prefix != '\0' ? "." : "", entry.name);
+        if (*entry.name != '\0' && (first == '"' || first == '-' || isdigit(first)))
+            field_name_advise(advice, path);
+        else if (*entry.name != '\0' && first == '{')
+            json_text_advise(entry.value, path, advice);
+        has_array |= skip_byte(&entry.value, '[') && skip_punctuation(&entry.value, '{');
     }
-    return false;
+    return has_array;
 }

@@ -1,8 +1,8 @@
 /* format_json_text.h: checks JSON text (RFC 8259) and finds a value in it, without building a tree.
  *
  * jansson cannot do this job, because it rejects valid JSON: integers above 64 bits, reals beyond a
- * double, \u0000 in a member name, unpaired surrogates, and more than 2,048 levels of nesting. It
- * is used only to decode the strings that an import needs. Any thread may call these functions. */
+ * double, \u0000 in a member name, unpaired surrogates, and more than 2,048 levels of nesting.
+ * Any thread may call these functions. */
 #ifndef KHO_CLIENT_TOOLS_OPS_FORMAT_FORMAT_JSON_TEXT_H
 #define KHO_CLIENT_TOOLS_OPS_FORMAT_FORMAT_JSON_TEXT_H
 
@@ -10,6 +10,8 @@
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/types.h>
+
+#include "client/tools/ops/format/field_name.h"
 
 /* A range of JSON text. */
 struct json_text {
@@ -32,19 +34,22 @@ struct json_member {
     const char *path;
     struct json_text value; /* `begin` is NULL if there is no such value */
     bool exact;             /* the whole path is the name of the value */
+    bool folds;             /* names are compared as in field_name.h, and not byte by byte */
+    unsigned matches;       /* how many values have been found */
 };
 
 /* Checks the syntax of the value at the start of `text`, which has at most KHO_VALUE_MAX bytes, and
- * finds `count` members in the same pass. The caller zeroes them, and sets their paths. It does not
- * check UTF-8. Returns 1 with text->begin after the value, 0 if that is invalid or incomplete, or
- * -ENOMEM. */
-int json_text_parse(struct json_text *text, struct json_member *members, size_t count);
+ * finds `count` members in the same pass. The caller zeroes them, and sets `path` and `folds`. It
+ * does not check UTF-8. Returns true with text->begin after the value, or false with it at the
+ * error, which is text->end if the value is incomplete. */
+bool json_text_parse(struct json_text *text, struct json_member *members, size_t count);
 
-/* Returns true if `text` is a JSON object with a member that is an array of objects. */
-bool json_text_wraps_array(struct json_text text);
+/* Appends the paths of a valid object's strings and numbers to the advice of field_name.h. `prefix`
+ * is the object's own path, or empty. Returns true if it has an array of objects. */
+bool json_text_advise(struct json_text object, const char *prefix, char advice[FIELD_ADVICE_MAX]);
 
 /* Decodes a valid string, given with its quotes, and copies it to `to` if it fits. Returns its
- * length, -EILSEQ if it contains an unpaired surrogate, or -ENOMEM. */
+ * length, or -EILSEQ if it contains an unpaired surrogate. */
 ssize_t json_text_decode(struct json_text string, uint8_t *to, size_t space);
 
 #endif

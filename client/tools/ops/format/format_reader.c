@@ -13,8 +13,6 @@
 
 #include <internal/base/base.h>
 
-#include "client/tools/ops/format/format_encoding.h"
-
 #define SAVE_AS_UTF8 "save a spreadsheet or a workbook as \"CSV UTF-8\""
 
 enum { GZIP_ONLY = 16 + MAX_WBITS, UTF8_CHARACTER_MAX = 4 };
@@ -108,7 +106,7 @@ static ssize_t decompress(struct format_reader *reader, uint8_t *to, size_t spac
         }
 
         if (reader->compression == READER_UNCOMPRESSED && buffered_len(file) > 0) {
-            size_t len = buffered_len(file) < space ? buffered_len(file) : space;
+            size_t len = kho_min(buffered_len(file), space);
             memcpy(to, file->bytes + file->begin, len);
             file->begin += len;
             return (ssize_t)len;
@@ -157,14 +155,15 @@ bool format_reader_knows_encoding(const char *encoding)
 /* Chooses how to decode the file, unless more of its first bytes are needed. Returns 0 or -EIO. */
 static int choose_decoding(struct format_reader *reader)
 {
-    /* The first is in encryption/encrypted_file.h, and the others are byte order marks. */
+    /* The first is in encryption/encrypted_file.h. Parquet's and the byte order marks follow. */
     static const struct {
         const char *bytes;
         size_t len;
         const char *encoding;
-    } starts[] = {{"khoE\1\0\0\0", 8, NULL},       {FORMAT_BOM, 3, NULL},
-                  {"\xFF\xFE\0\0", 4, "UTF-32LE"}, {"\0\0\xFE\xFF", 4, "UTF-32BE"},
-                  {"\xFF\xFE", 2, "UTF-16LE"},     {"\xFE\xFF", 2, "UTF-16BE"}};
+    } starts[] = {{"khoE\1\0\0\0", 8, NULL},       {"PAR1\x15", 5, NULL},
+                  {FORMAT_BOM, 3, NULL},           {"\xFF\xFE\0\0", 4, "UTF-32LE"},
+                  {"\0\0\xFE\xFF", 4, "UTF-32BE"}, {"\xFF\xFE", 2, "UTF-16LE"},
+                  {"\xFE\xFF", 2, "UTF-16BE"}};
 
     for (size_t i = 0; i < KHO_COUNT_OF(starts); i++) {
         size_t len = kho_min(buffered_len(&reader->plain), starts[i].len);
@@ -177,6 +176,8 @@ static int choose_decoding(struct format_reader *reader)
         if (i == 0)
             return fail(reader, "the file is encrypted; %sgive its master key with --key-file",
                         reader->compression == READER_GZIP ? "unpack it with gunzip, and " : "");
+        if (i == 1)
+            return fail(reader, "the file " FORMAT_IS_PARQUET);
         reader->encoding = starts[i].encoding;
         break;
     }

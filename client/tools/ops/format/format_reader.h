@@ -11,6 +11,8 @@
 
 #include "client/tools/ops/format/format.h"
 
+#define FORMAT_IS_PARQUET "is Parquet; follow \"Load with Spark\" in the guide recipes.md"
+
 /* Reads up to `space` bytes of the file. Returns their number, 0 at the end of the file, -EAGAIN if
  * no bytes are available yet, or another negative errno value. */
 typedef ssize_t (*format_reader_read_fn)(void *arg, uint8_t *to, size_t space);

@@ -234,8 +234,8 @@ static int records_key(struct splitter *s, struct format_record *record)
         return 1;
     }
     return splitter_fail(s, record->line, -EINVAL,
-                         "%s: the file is damaged or truncated here; the earlier records were "
-                         "stored; import the rest from another copy",
+                         "%s: the file is damaged or truncated here; the rest is skipped, so "
+                         "import another copy",
                          problem);
 }
 

@@ -164,6 +164,14 @@ int policy_commit_grant(struct connection *connection, struct kho_security_chang
     bool removes = change->action == KHO_SECURITY_REMOVE_GRANT;
     grant->collection = connection_collection_id(connection, collection);
 
+    /* A service cannot create the collection of the CSV headers, so its first grant does. */
+    if (grant->collection == 0 && !removes && strcmp(collection, LAYOUT_COLLECTION) == 0) {
+        int rc = connection_create_collection(connection, collection);
+        if (rc != 0)
+            return ops_fail(error, rc, "cannot create %s: %s", collection, ops_strerror(rc));
+        grant->collection = connection_collection_id(connection, collection);
+    }
+
     /* A dropped collection keeps its grants in the trash, so a removal also looks there. */
     struct kho_map_collection dropped;
     if (grant->collection == 0 && removes && trash_find(connection, collection, &dropped))
@@ -172,9 +180,6 @@ int policy_commit_grant(struct connection *connection, struct kho_security_chang
         int status = connection_final_status(connection, KHO_ENOCOLLECTION);
         if (status == KHO_ENOCOLLECTION && strcmp(collection, HEALTH_COLLECTION) == 0)
             return ops_fail(error, status, "%s is missing; 'kho status' creates it", collection);
-        if (status == KHO_ENOCOLLECTION && strcmp(collection, LAYOUT_COLLECTION) == 0)
-            return ops_fail(error, status, "%s is missing; an admin's CSV import creates it",
-                            collection);
         return ops_fail(error, status, "%s: %s", collection, ops_strerror(status));
     }
 

@@ -2,34 +2,31 @@
  * decimal. The value, with little-endian numbers, is:
  *
  *   offset length field
- *        0      1 version, 2
- *        1      1 delimiter
+ *        0      1 version: 3 if d is not 0 or the flag 64 is set, and otherwise 2
+ *        1      1 the delimiter's first byte
  *        2      1 flags: 1 no quotes, 2 ragged rows are allowed, 4 "sep=" line,
- *                 8 imports had different columns, 16 ignored, 32 byte order mark
- *        3      1 reserved, 0
+ *                 8 imports had different columns, 16 ignored, 32 byte order mark,
+ *                 64 backslash escapes
+ *        3      1 d, the number of further bytes in the delimiter
  *        4      4 number of columns
  *        8      4 n, the length of the key's template
  *       12      n that template, with the numbers of its columns
- *   12 + n        the header row; empty if the file had none */
+ *   12 + n      d those bytes
+ * 12 + n + d      the header row; empty if the file had none */
 #include "client/tools/ops/transfer/csv_layout.h"
 
 #include <stdlib.h>
 #include <string.h>
 
 #include <internal/base/base.h>
-#include <internal/base/units.h>
 #include <internal/security/credentials.h>
 
-#include "client/tools/ops/base/escape.h"
 #include "client/tools/ops/base/memory.h"
 #include "client/tools/ops/cluster/reserved.h"
 #include "client/tools/ops/policy/document.h"
 
-enum { VERSION = 2, FIXED_LEN = 12 };
-enum { NO_QUOTES = 1, ALLOW_RAGGED = 2, SEP_LINE = 4, MIXED = 8, HAS_BOM = 32 };
-
-/* A put loses only against that of another import, so this many imports can end at once. */
-enum { SAVE_TRIES_MAX = 64 };
+enum { VERSION_PLAIN = 2, VERSION = 3, FIXED_LEN = 12 };
+enum { NO_QUOTES = 1, ALLOW_RAGGED = 2, SEP_LINE = 4, MIXED = 8, HAS_BOM = 32, BACKSLASHES = 64 };
 
 struct layout_call {
     struct waited_status waited;
@@ -37,28 +34,38 @@ struct layout_call {
     struct kho_version version; /* of the record that a get has found */
 };
 
+const char *csv_delimiter_name(const char *delimiter)
+{
+    if (strcmp(delimiter, CSV_NO_DELIMITER) == 0)
+        return "none";
+    return strcmp(delimiter, "\t") == 0 ? "tab" : delimiter;
+}
+
 static int decode(const uint8_t *value, size_t len, struct csv_layout *ret_layout)
 {
-    if (len < FIXED_LEN || value[0] != VERSION || value[1] == 0)
+    if (len < FIXED_LEN || value[0] < VERSION_PLAIN || value[0] > VERSION || value[1] == 0)
         return KHO_EMALFORMED;
-    size_t key_len = kho_load32(value + 8);
-    if (key_len >= KEY_TEMPLATE_SIZE || key_len > len - FIXED_LEN)
+    const size_t key_len = kho_load32(value + 8), more_len = value[3];
+    const size_t header_at = FIXED_LEN + key_len + more_len;
+    if (key_len >= KEY_TEMPLATE_SIZE || more_len + 1 >= CSV_DELIMITER_SIZE || header_at > len)
         return KHO_EMALFORMED;
 
     *ret_layout = (struct csv_layout){
-        .dialect = {.delimiter = value[1],
+        .dialect = {.delimiter = {(char)value[1]},
+                    .backslashes = (value[2] & BACKSLASHES) != 0,
                     .no_quotes = (value[2] & NO_QUOTES) != 0,
                     .allow_ragged = (value[2] & ALLOW_RAGGED) != 0,
                     .sep_line = (value[2] & SEP_LINE) != 0,
                     .columns = kho_load32(value + 4)},
-        .header_len = len - FIXED_LEN - key_len,
+        .header_len = len - header_at,
         .mixed = (value[2] & MIXED) != 0,
         .has_bom = (value[2] & HAS_BOM) != 0,
     };
 
     memcpy(ret_layout->key, value + FIXED_LEN, key_len);
+    memcpy(ret_layout->dialect.delimiter + 1, value + FIXED_LEN + key_len, more_len);
     if (ret_layout->header_len > 0)
-        ret_layout->header = ops_copy(value + FIXED_LEN + key_len, ret_layout->header_len);
+        ret_layout->header = ops_copy(value + header_at, ret_layout->header_len);
     return 0;
 }
 
@@ -66,21 +73,23 @@ static int decode(const uint8_t *value, size_t len, struct csv_layout *ret_layou
 static uint8_t *encode(const struct csv_layout *layout, size_t *ret_len)
 {
     const struct csv_dialect *dialect = &layout->dialect;
-    size_t key_len = strlen(layout->key);
-    *ret_len = FIXED_LEN + key_len + layout->header_len;
+    const size_t key_len = strlen(layout->key), more_len = strlen(dialect->delimiter + 1);
+    *ret_len = FIXED_LEN + key_len + more_len + layout->header_len;
     uint8_t *value = abort_if_null(calloc(1, *ret_len));
 
-    value[0] = VERSION;
-    value[1] = dialect->delimiter;
+    value[0] = more_len > 0 || dialect->backslashes ? VERSION : VERSION_PLAIN;
+    value[1] = (uint8_t)*dialect->delimiter;
     value[2] = (dialect->no_quotes ? NO_QUOTES : 0) | (dialect->allow_ragged ? ALLOW_RAGGED : 0) |
                (dialect->sep_line ? SEP_LINE : 0) | (layout->mixed ? MIXED : 0) |
-               (layout->has_bom ? HAS_BOM : 0);
+               (layout->has_bom ? HAS_BOM : 0) | (dialect->backslashes ? BACKSLASHES : 0);
+    value[3] = (uint8_t)more_len;
     kho_store32(value + 4, (uint32_t)dialect->columns);
     kho_store32(value + 8, (uint32_t)key_len);
 
     memcpy(value + FIXED_LEN, layout->key, key_len);
+    memcpy(value + FIXED_LEN + key_len, dialect->delimiter + 1, more_len);
     if (layout->header != NULL)
-        memcpy(value + FIXED_LEN + key_len, layout->header, layout->header_len);
+        memcpy(value + FIXED_LEN + key_len + more_len, layout->header, layout->header_len);
     return value;
 }
 
@@ -102,10 +111,8 @@ struct kho_item csv_layout_item(uint32_t collection_id, char ret_key[CSV_LAYOUT_
     return (struct kho_item){.key = ret_key, .key_len = (size_t)key_len};
 }
 
-/* Reads the layout of a collection. Returns 0, KHO_ENOTFOUND or another error. The layout and its
- * version are all zeros if there is none. */
-static int fetch(struct connection *connection, uint32_t collection_id,
-                 struct csv_layout *ret_layout, struct kho_version *ret_version)
+int csv_layout_fetch(struct connection *connection, uint32_t collection_id,
+                     struct csv_layout *ret_layout, struct kho_version *ret_version)
 {
     char key[CSV_LAYOUT_KEY_SIZE];
     const struct kho_item item = csv_layout_item(collection_id, key);
@@ -126,8 +133,8 @@ int csv_layout_load(struct connection *connection, const char *collection,
                     struct csv_layout *ret_layout, struct ops_error *error)
 {
     struct kho_version version;
-    int rc =
-        fetch(connection, connection_collection_id(connection, collection), ret_layout, &version);
+    int rc = csv_layout_fetch(connection, connection_collection_id(connection, collection),
+                              ret_layout, &version);
     if (rc == 0 || rc == KHO_ENOTFOUND)
         return 0;
     return ops_fail(error, rc,
@@ -138,35 +145,8 @@ int csv_layout_load(struct connection *connection, const char *collection,
                                       : kho_strerror(rc));
 }
 
-bool csv_layout_name_key(const struct csv_layout *layout, const char *key,
-                         char ret_key[KEY_TEMPLATE_SIZE])
-{
-    struct key_template template;
-    uint8_t buffers[KEY_FIELDS_MAX][KHO_KEY_MAX + 1];
-    const char *names[KEY_FIELDS_MAX] = {NULL};
-    if (layout->header == NULL || !key_template_parse(&template, key != NULL ? key : layout->key))
-        return false;
-
-    for (size_t i = 0; i < template.count; i++) {
-        struct csv_row row = csv_row(&layout->dialect, layout->header, layout->header_len);
-        uint64_t number;
-        if (!units_parse_count(template.fields[i], &number) || number == 0)
-            return false;
-        while (row.count < number)
-            if (!csv_row_next(&row))
-                return false;
-
-        names[i] = csv_row_name(&row, buffers[i]);
-        if (strpbrk(names[i], "{}") != NULL)
-            return false;
-    }
-    return key_template_format(&template, names, ret_key) && key_template_parse(&template, ret_key);
-}
-
-/* Writes the layout of a collection if its record still has the version `replaced`, which is zero
- * for none. Returns 0, KHO_ECHANGED or another error. */
-static int store(struct connection *connection, uint32_t collection_id,
-                 const struct csv_layout *layout, struct kho_version replaced)
+int csv_layout_store(struct connection *connection, uint32_t collection_id,
+                     const struct csv_layout *layout, struct kho_version replaced)
 {
     int rc = connection_collection_id(connection, LAYOUT_COLLECTION) != 0
                  ? 0
@@ -189,40 +169,7 @@ static int store(struct connection *connection, uint32_t collection_id,
     return rc;
 }
 
-/* Returns true if the rows of an earlier import do not belong under the columns of a later one. */
-static bool has_other_columns(const struct csv_layout *old, const struct csv_layout *imported)
-{
-    if (old->dialect.delimiter == 0)
-        return false;
-    if (old->dialect.delimiter != imported->dialect.delimiter ||
-        old->dialect.columns != imported->dialect.columns)
-        return true;
-    return old->header != NULL && imported->header != NULL &&
-           !csv_rows_have_same_names(
-               csv_row(&old->dialect, old->header, old->header_len),
-               csv_row(&imported->dialect, imported->header, imported->header_len));
-}
-
-/* Returns the layout of a collection after another import. It borrows the header of an argument. */
-static struct csv_layout merge(const struct csv_layout *old, const struct csv_layout *imported)
-{
-    struct csv_layout merged = *imported;
-
-    /* A file without a header keeps the stored one, if its rows have the same shape. */
-    if (merged.header == NULL && !has_other_columns(old, imported)) {
-        merged.header = old->header;
-        merged.header_len = old->header_len;
-    }
-
-    /* The ragged or unquoted rows of an earlier import may still be in the collection. */
-    merged.dialect.allow_ragged |= old->dialect.allow_ragged;
-    merged.dialect.no_quotes |= old->dialect.no_quotes;
-    merged.has_bom |= old->has_bom;
-    merged.mixed = old->mixed || has_other_columns(old, imported);
-    return merged;
-}
-
-static bool is_same_layout(const struct csv_layout *a, const struct csv_layout *b)
+bool csv_layouts_equal(const struct csv_layout *a, const struct csv_layout *b)
 {
     size_t len_a, len_b;
     uint8_t *value_a = encode(a, &len_a), *value_b = encode(b, &len_b);
@@ -232,79 +179,13 @@ static bool is_same_layout(const struct csv_layout *a, const struct csv_layout *
     return same;
 }
 
-/* Merges a layout into the stored one. Returns KHO_ECHANGED if another import came in between. */
-static int try_save(struct connection *connection, const struct csv_layout_change *change,
-                    const struct ops_observer *observer)
-{
-    struct csv_layout old;
-    struct kho_version version;
-    int rc = fetch(connection, change->collection_id, &old, &version);
-    if (rc != 0 && rc != KHO_ENOTFOUND)
-        return rc;
-
-    const struct csv_layout merged = merge(&old, &change->layout);
-    const bool differs = has_other_columns(&old, &change->layout);
-    if (is_same_layout(&old, &merged))
-        rc = 0;
-    else if (change->plan)
-        rc = change->may_write ? 0 : KHO_EDENIED;
-    else
-        rc = store(connection, change->collection_id, &merged, version);
-
-    struct key_text text;
-    if (rc == 0 && old.header != NULL && differs)
-        ops_warn(observer,
-                 "warning: %s was imported before with another header (%s); the older records keep "
-                 "their columns, so a CSV export needs --columns",
-                 change->collection, bytes_escape(old.header, kho_min(old.header_len, 200), &text));
-    if (rc == KHO_EDENIED && old.header != NULL && !differs)
-        rc = 0;
-
-    free(old.header);
-    return rc;
-}
-
-int csv_layout_save(struct connection *connection, const struct csv_layout_change *change,
-                    const struct ops_observer *observer, struct ops_error *error)
-{
-    /* Merging twice does no harm, so a put whose outcome later puts have hidden is repeated too. */
-    int rc, tries = 0;
-    do
-        rc = try_save(connection, change, observer);
-    while ((rc == KHO_ECHANGED || rc == KHO_EUNDECIDABLE) && ++tries < SAVE_TRIES_MAX);
-
-    /* A file without a header differs only in its rows' shape, which an export checks itself. */
-    if (rc == 0 || (rc == KHO_EDENIED && change->layout.header == NULL))
-        return 0;
-
-    /* There is no earlier header either, so an export only numbers the columns. */
-    if (connection_collection(connection, LAYOUT_COLLECTION) == NULL) {
-        ops_incomplete(
-            observer,
-            "warning: the CSV header of %s could not be saved in the collection " LAYOUT_COLLECTION
-            ": %s; run the import again later, or export with --columns",
-            change->collection,
-            rc == KHO_EDENIED ? "it does not exist yet; ask an admin to run this import once, "
-                                "which creates it, and then to grant write on it"
-                              : kho_strerror(rc));
-        return 0;
-    }
-
-    return ops_fail(error, rc,
-                    "cannot save the CSV header of %s in the collection " LAYOUT_COLLECTION
-                    ": %s; nothing was imported, because an export could put the values into the "
-                    "wrong columns",
-                    change->collection,
-                    rc == KHO_EDENIED ? "access is denied; ask an admin to grant write on it"
-                                      : kho_strerror(rc));
-}
-
 /* Stores a layout that was read with this status, unless the collection has its own. It frees the
  * layout's header. */
 static void pass_on(struct connection *connection, int status, struct csv_layout *layout,
                     uint32_t to_id, const struct ops_observer *observer)
 {
-    int rc = status == 0 ? store(connection, to_id, layout, (struct kho_version){0}) : status;
+    int rc =
+        status == 0 ? csv_layout_store(connection, to_id, layout, (struct kho_version){0}) : status;
     free(layout->header);
 
     /* KHO_ECHANGED means that the collection has its own layout. */
@@ -320,7 +201,7 @@ void csv_layout_inherit(struct connection *connection, uint32_t from_id, uint32_
 {
     struct csv_layout layout;
     struct kho_version version;
-    int rc = fetch(connection, from_id, &layout, &version);
+    int rc = csv_layout_fetch(connection, from_id, &layout, &version);
     pass_on(connection, rc, &layout, to_id, observer);
 }
 

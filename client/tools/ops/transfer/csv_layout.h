@@ -3,9 +3,10 @@
  *
  * This information is the collection's layout. It is not stored in the collection itself, where
  * applications would mistake it for one of their records. It is a record in the collection
- * "kho.imports", which the first such import creates. Its key is the collection's id, which
- * survives a rename and is never reused. Whoever fills a collection with the records of another, or
- * lets it take over a name, therefore passes the layout on. A backup saves it with the policy. */
+ * "kho.imports", which an admin's first import or grant creates. Its key is the collection's id,
+ * which survives a rename and is never reused. Whoever fills a collection with the records of
+ * another, or lets it take over a name, therefore passes the layout on. A backup saves it with the
+ * policy. */
 #ifndef KHO_CLIENT_TOOLS_OPS_TRANSFER_CSV_LAYOUT_H
 #define KHO_CLIENT_TOOLS_OPS_TRANSFER_CSV_LAYOUT_H
 
@@ -14,7 +15,7 @@
 #include "client/tools/ops/format/format.h"
 
 struct csv_layout {
-    struct csv_dialect dialect;  /* `delimiter` is 0 if there is no layout */
+    struct csv_dialect dialect;  /* `delimiter` is empty if there is no layout */
     char key[KEY_TEMPLATE_SIZE]; /* as from key_template_by_columns(); empty if unknown */
     uint8_t *header;             /* without its line end; NULL if the file had none */
     size_t header_len;
@@ -22,34 +23,24 @@ struct csv_layout {
     bool has_bom; /* a file had a byte order mark or another encoding, so Excel needs the mark */
 };
 
+/* Returns a delimiter as --delimiter accepts it. */
+const char *csv_delimiter_name(const char *delimiter);
+
 /* Reads the layout of a collection, which is all zeros if there is none or the call fails. The
  * caller frees its header. Returns 0 or an error of the cluster. */
 int csv_layout_load(struct connection *connection, const char *collection,
                     struct csv_layout *ret_layout, struct ops_error *error);
 
-/* Writes a --key that consists of column numbers with the names that a layout's header gives them.
- * If `key` is NULL, it is the layout's own. Returns false if there are no such names. */
-bool csv_layout_name_key(const struct csv_layout *layout, const char *key,
-                         char ret_key[KEY_TEMPLATE_SIZE]);
-
-/* The layout of a file whose rows an import is about to store. */
-struct csv_layout_change {
-    const char *collection; /* the name for messages */
-    uint32_t collection_id;
-    struct csv_layout layout;
-    bool plan;      /* only predict the result */
-    bool may_write; /* in a plan: the client may write LAYOUT_COLLECTION */
-};
-
-/* Stores the layout of a collection, and warns if the stored one has other columns. If the new one
- * has no header, the stored header is kept, provided that the delimiter and the number of columns
- * are the same. Several imports may call it at once.
- *
- * Returns 0, or an error of the cluster. The rows must then not be stored, because an export could
- * write them below another header. A denial is no error if the stored header is the same, or if
- * the file has none. If LAYOUT_COLLECTION cannot be created, that is only a warning. */
-int csv_layout_save(struct connection *connection, const struct csv_layout_change *change,
-                    const struct ops_observer *observer, struct ops_error *error);
+/* Does the same by the id. Returns 0, KHO_ENOTFOUND or another error. The layout and its
+ * version are all zeros if there is none. */
+int csv_layout_fetch(struct connection *connection, uint32_t collection_id,
+                     struct csv_layout *ret_layout, struct kho_version *ret_version);
+/* Writes the layout of a collection if its record still has the version `replaced`, which is zero
+ * for none. Returns 0, KHO_ECHANGED or another error. */
+int csv_layout_store(struct connection *connection, uint32_t collection_id,
+                     const struct csv_layout *layout, struct kho_version replaced);
+/* Returns true if two layouts have the same record. */
+bool csv_layouts_equal(const struct csv_layout *a, const struct csv_layout *b);
 
 /* Gives the collection `to_id` the layout of `from_id`, unless it has its own. The latter need no
  * longer exist. A failure is only a warning, because an export says that the header is unknown. */

@@ -79,20 +79,46 @@ static void append_text(struct export_lane *own, const char *text)
     append(own, text, strlen(text));
 }
 
-/* Appends a row of CSV. Unless the export is literal, it marks the formulas. */
-static void append_row(struct export_lane *own, const uint8_t *at, size_t len)
+/* Returns true if a mark must precede `at`, which begins the text of a row's current field, or
+ * follows an apostrophe, a usual delimiter or a line break in it. */
+static bool needs_mark(const struct csv_row *row, const uint8_t *at)
 {
-    struct csv_row row = csv_row(&own->ex->validation.csv, at, len);
-    while (!own->ex->options->literal && csv_row_next(&row)) {
-        const uint8_t *formula = csv_row_formula(&row);
-        if (formula == NULL)
-            continue;
-        append(own, at, (size_t)(formula - at));
-        append_text(own, "'");
-        at = formula;
-        own->counts.marked++;
-    }
-    append(own, at, (size_t)(row.row_end - at));
+    if (at == row->text)
+        return csv_is_formula(at, row->end);
+
+    /* Text that equals a mark gets one in its middle, so that an import does not remove it. */
+    const uint8_t before = at[-1];
+    if (before == '\'')
+        return format_skip_text(at - 1, row->end, CSV_MARK) > at;
+
+    /* A spreadsheet splits at its own delimiters, and then also misreads the quotes that protect a
+     * delimiter or a line break. Its cell reaches to the next such character. */
+    if (before == '\r' && *at == '\n')
+        return false;
+    const uint8_t *end = memchr(at, before, (size_t)(row->row_end - at));
+    return csv_is_formula(at, end != NULL ? end : row->row_end);
+}
+
+/* Appends a row of CSV. Unless the export is literal, it marks the formulas. */
+static void append_row(struct export_lane *own, const uint8_t *bytes, size_t len)
+{
+    const uint8_t *done = bytes;
+    struct csv_row row = csv_row(&own->ex->validation.csv, bytes, len);
+
+    /* Most bytes are none of those that can precede a mark. */
+    static const bool precedes[UINT8_MAX + 1] = {['\''] = true, ['\n'] = true, ['\r'] = true,
+                                                 ['\t'] = true, [','] = true,  [';'] = true,
+                                                 ['|'] = true};
+    while (!own->ex->options->literal && csv_row_next(&row))
+        for (const uint8_t *at = row.text; at < row.end; at++) {
+            if ((at > row.text && !precedes[at[-1]]) || !needs_mark(&row, at))
+                continue;
+            append(own, done, (size_t)(at - done));
+            append_text(own, CSV_MARK);
+            done = at;
+            own->counts.marked++;
+        }
+    append(own, done, (size_t)(bytes + len - done));
 }
 
 /* Writes what precedes the rows of csv or tsv. If the names of the columns are not known, the
@@ -108,13 +134,13 @@ static void write_header(struct exporting *ex, size_t columns)
     if (ex->options->no_header)
         return;
 
-    if (layout->dialect.sep_line && layout->dialect.delimiter != CSV_NO_DELIMITER)
-        append(&own, text,
-               (size_t)snprintf(text, sizeof text, "sep=%c\n", layout->dialect.delimiter));
+    const char *delimiter = layout->dialect.delimiter;
+    if (layout->dialect.sep_line && strlen(delimiter) == 1 && *delimiter != *CSV_NO_DELIMITER)
+        append(&own, text, (size_t)snprintf(text, sizeof text, "sep=%s\n", delimiter));
     if (layout->header != NULL)
         append_row(&own, layout->header, layout->header_len);
     for (size_t i = 1; layout->header == NULL && i <= columns; i++) {
-        append(&own, &layout->dialect.delimiter, i > 1);
+        append_text(&own, i > 1 ? delimiter : "");
         append(&own, text, (size_t)snprintf(text, sizeof text, "column%zu", i));
     }
     append_text(&own, "\n");
@@ -531,14 +557,9 @@ static int parse_header(struct exporting *ex, const char *key_field, struct ops_
                                                  .csv = layout->dialect});
 
     /* The header is not the start of a file, so the splitter skips its checks for one. */
-    s.stage = SPLITTER_RECORDS;
+    s.started = true;
 
-    for (size_t at = 0, space; at < layout->header_len; at += space) {
-        uint8_t *to = abort_if_null(splitter_reserve(&s, &space));
-        space = space < layout->header_len - at ? space : layout->header_len - at;
-        memcpy(to, layout->header + at, space);
-        splitter_filled(&s, space);
-    }
+    abort_if_null(splitter_feed(&s, layout->header, layout->header_len) ? &s : NULL);
     splitter_end(&s);
 
     /* The splitter consumes the header itself. If it returns a record, there was a second row. */
@@ -577,14 +598,13 @@ static int prepare_csv(struct exporting *ex, struct splitter_options *validator,
 {
     struct csv_layout *layout = &ex->layout;
     const char *collection = ex->options->collection, *header = ex->options->header;
-    uint8_t wanted = ex->options->delimiter;
-    char name[2];
+    const char *wanted = ex->options->delimiter;
     int rc = csv_layout_load(ex->connection, collection, layout, error);
     /* If the options determine the header, the export can do without the stored layout. */
     if (rc != 0 && header == NULL && !ex->options->no_header)
         return rc;
 
-    if (layout->dialect.delimiter == 0 && header == NULL && !ex->options->no_header &&
+    if (*layout->dialect.delimiter == '\0' && header == NULL && !ex->options->no_header &&
         has_inherited(ex->connection, collection))
         ops_warn(
             ex->options->observer,
@@ -600,16 +620,17 @@ static int prepare_csv(struct exporting *ex, struct splitter_options *validator,
                         "if all rows now have those columns",
                         collection);
 
-    if (wanted == 0 && ex->format == &format_tsv)
-        wanted = '\t';
-    if (layout->dialect.delimiter == 0) {
-        layout->dialect.delimiter = wanted != 0 ? wanted : ',';
-    } else if (wanted != 0 && wanted != layout->dialect.delimiter) {
+    if (*wanted == '\0' && ex->format == &format_tsv)
+        wanted = "\t";
+    if (*layout->dialect.delimiter == '\0') {
+        snprintf(layout->dialect.delimiter, CSV_DELIMITER_SIZE, "%s",
+                 *wanted != '\0' ? wanted : ",");
+    } else if (*wanted != '\0' && strcmp(wanted, layout->dialect.delimiter) != 0) {
         return ops_fail(
             error, OPS_EUSAGE,
             "the rows of %s were imported with the delimiter '%s', and an export does not convert "
             "them; use --format csv without --delimiter",
-            collection, csv_delimiter_name(layout->dialect.delimiter, name));
+            collection, csv_delimiter_name(layout->dialect.delimiter));
     }
 
     if (header != NULL && *header != '\0') {
@@ -637,6 +658,7 @@ static int prepare_csv(struct exporting *ex, struct splitter_options *validator,
     /* Other programs do not know that the quotes were ordinary characters in the imported file. */
     validator->csv.no_quotes = false;
     ex->header_due = true;
+    ex->counts.backslashes = layout->dialect.backslashes;
     return 0;
 }
 

@@ -13,8 +13,8 @@ struct export_options {
     const struct format *format;
     const char *key_field; /* the field from which an import will take the keys, or NULL */
     const char *header;    /* csv: replaces the header row that an import has stored; may be NULL */
-    uint8_t delimiter;     /* csv: the delimiter of the stored rows, or 0 */
-    bool allow_ragged, no_header; /* these apply only to csv */
+    char delimiter[CSV_DELIMITER_SIZE]; /* csv: that of the stored rows, or empty */
+    bool allow_ragged, no_header;       /* these apply only to csv */
     bool literal;    /* csv: formulas get no marks, and keys need not pass an import's checks */
     uint64_t memory; /* the memory limit of all scans; 0 for the default */
     struct keyring keyring; /* if it is not empty, the output is encrypted */
@@ -32,8 +32,9 @@ struct export_counts {
     uint64_t failed;         /* records omitted because they could not be read */
     uint64_t enveloped;      /* JSON values that were written in an envelope with their key */
     uint64_t other_keys;     /* JSON or deb822 records that an import would give another key */
-    uint64_t marked;         /* CSV cells that were marked as text (csv_row.h) */
+    uint64_t marked;         /* the marks that keep CSV cells as text (csv_row.h) */
     uint64_t multiline;      /* CSV rows that an import accepts only with `allow_multiline` */
+    bool backslashes;        /* the CSV rows have backslash escapes */
 };
 
 /* Returns 0 if the output was kept. If records were omitted, that output is FILE.part, not FILE.

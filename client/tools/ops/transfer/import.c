@@ -16,9 +16,10 @@
  *
  * The layout of a CSV file is saved before the first put, so that no row is stored without it.
  *
- * Failure: an invalid record is reported and skipped. An error that would affect
- * the next records too, such as an unavailable or full cluster, stops the reading. The batches in
- * flight complete, and a second run continues where this one stopped. */
+ * Failure: an invalid record ends the import, unless the options allow it to be skipped. The
+ * look-ahead reports all of them before the first put. An error that would affect the next records
+ * too, such as an unavailable or full cluster, stops the reading. The batches in flight complete,
+ * and a second run continues where this one stopped. */
 #include "client/tools/ops/transfer/import.h"
 
 #include <errno.h>
@@ -38,12 +39,13 @@
 #include "client/tools/ops/transfer/key_set.h"
 
 enum { BATCH_RECORDS = 1000, BATCHES_MIN = 8, THROTTLE_MS = 10 };
-enum { ERASED_NAMED_MAX = 100 };
+enum { ERASED_NAMED_MAX = 100, PROGRESS_RECORDS = 1 << 16 };
 
 struct import {
     struct connection *connection;
     const struct import_options *options;
     struct import_counts counts;
+    struct import_result *result;
     struct import_result *plan;      /* NULL, or the result of a run that writes nothing */
     struct import_forecast forecast; /* only for a plan */
     uint32_t collection_id;          /* what the name meant at the start */
@@ -74,6 +76,7 @@ struct import {
     struct ops_error *error; /* its status is 0 until the import has failed as a whole */
     bool stopping;
     bool reached_eof;
+    bool ended_early; /* an invalid record counts as the end of the input */
     bool finished;
     double begun;
     double throttle_begun; /* start of the rate measurement; reset after a stall to avoid a burst */
@@ -600,16 +603,17 @@ static size_t batch_capacity(const struct import *im)
     return (size_t)capacity;
 }
 
-/* Adds the current record's key to those that a plan shows, unless it has enough. */
-static void preview_key(const struct import *im, struct import_result *plan)
+/* Adds the current record's key to those that the result shows, unless it has enough. */
+static void preview_key(const struct import *im)
 {
-    if (plan->key_count == IMPORT_PREVIEW_KEYS)
+    struct import_result *result = im->result;
+    if (result->key_count == IMPORT_PREVIEW_KEYS)
         return;
 
-    size_t i = plan->key_count++;
-    memcpy(plan->keys[i].bytes, im->record.key, im->record.key_len);
-    plan->keys[i].len = im->record.key_len;
-    plan->keys[i].line = im->record.line;
+    size_t i = result->key_count++;
+    memcpy(result->keys[i].bytes, im->record.key, im->record.key_len);
+    result->keys[i].len = im->record.key_len;
+    result->keys[i].line = im->record.line;
 }
 
 /* Returns the version up to which erasures do not concern the current record (R14.19). */
@@ -657,8 +661,8 @@ static bool add_to_batch(struct import *im)
         return false;
     }
 
-    if (im->plan != NULL)
-        preview_key(im, im->plan);
+    if (!im->looked_ahead)
+        preview_key(im);
 
     im->have_record = false;
     im->waits_for_batches = false;
@@ -712,11 +716,24 @@ static void count_bad_input(struct import *im, int rc)
         im->options->failed(im->options->arg, &failure);
 }
 
+/* Fails the import because of its invalid records. `effect` says what has been stored. */
+static void refuse_malformed(struct import *im, const char *effect)
+{
+    if (im->error->status == 0)
+        ops_fail(im->error, OPS_EFAILED, "%s has %llu invalid record%s",
+                 im->options->splitter.source, (unsigned long long)im->counts.failed,
+                 plural(im->counts.failed));
+    ops_detail(im->error, "%s", im->options->plan ? "the import would fail" : effect);
+    if (im->error->status == OPS_EFAILED)
+        ops_detail(im->error, "correct the file or the options, or add --accept-malformed to store "
+                              "only the valid records");
+}
+
 /* Reads the next valid record into im->record. Returns false if none is available yet, or at the
  * end. */
 static bool read_next_record(struct import *im)
 {
-    while (!im->stopping) {
+    while (!im->stopping && !im->reached_eof) {
         int rc = import_source_next(&im->source, &im->record);
         if (rc == -EAGAIN)
             return false;
@@ -727,6 +744,15 @@ static bool read_next_record(struct import *im)
             return im->have_record;
         }
         count_bad_input(im, rc);
+
+        /* The valid records above are still stored. A dry run lists all invalid ones. */
+        if (im->connection != NULL && !im->options->allow_malformed) {
+            if (im->counts.records > 0)
+                refuse_malformed(im, "the import has ended there, and stores the records above it; "
+                                     "if a line break has cut the last of them, replace it");
+            im->reached_eof = im->ended_early = true;
+            return false;
+        }
     }
     return false;
 }
@@ -744,7 +770,7 @@ static void finish(struct import *im)
     import_source_stop_polling(&im->source);
 
     /* Only the end of the input shows which row of a key is the last. */
-    if (!im->stopping && !im->looked_ahead && im->options->if_absent)
+    if (!im->stopping && !im->ended_early && !im->looked_ahead && im->options->if_absent)
         report_kept_rows(im);
 
     if (im->looked_ahead && !im->stopping && im->number != im->expected && im->error->status == 0)
@@ -755,14 +781,19 @@ static void finish(struct import *im)
                  (unsigned long long)im->expected);
 }
 
-static void advance(struct import *im)
+static void report_progress(const struct import *im, const char *what, uint64_t records)
 {
-    const struct ops_progress progress = {.what = "import",
-                                          .records = im->counts.stored + im->counts.skipped,
+    const struct ops_progress progress = {.what = what,
+                                          .records = records,
                                           .bytes = im->source.read_bytes,
                                           .done = im->source.read_bytes,
                                           .total = im->source.size};
     ops_progress(im->options->observer, &progress);
+}
+
+static void advance(struct import *im)
+{
+    report_progress(im, "import", im->counts.stored + im->counts.skipped);
 
     while (!im->stopping && !im->source.polling && !im->finished && has_room_for_batch(im)) {
         /* Reading comes first, so that an import at the end of its input waits for nothing. */
@@ -797,29 +828,43 @@ static void advance(struct import *im)
 
 /* --- Running an import ------------------------------------------------------------------------ */
 
-/* Reads a regular file once before the import. This finds the last record of each key, so that
- * repeated runs store the same records. Returns false if the file cannot be read or decoded to its
- * end, or if it has errors and no valid record. */
+/* Reads a regular file once before the import. This checks it, and finds the last record of each
+ * key, so that repeated runs store the same records. Returns false if the file is refused, or if it
+ * has errors and no valid record. */
 static bool look_ahead(struct import *im)
 {
-    bool has_errors = false;
+    bool has_errors = false, is_refused = false;
     const char *source = im->options->splitter.source;
     int rc;
     while ((rc = import_source_next(&im->source, &im->record)) != 0) {
-        has_errors |= rc < 0;
-
-        /* The import ends here if the file cannot be read or decoded, or is refused before its
-         * first valid record. In CSV, a refusal casts doubt on the rows above it too. The second
-         * reading reports the other errors. */
         if (rc == 1) {
             key_set_insert(&im->key_set, im->record.key, im->record.key_len)->number =
                 im->expected++;
-        } else if (rc == -EIO || (rc == -EINVAL && (im->expected == 0 ||
-                                                    format_is_csv(im->options->splitter.format)))) {
-            count_bad_input(im, rc);
-            ops_detail(im->error, "nothing was imported");
-            return false;
+            preview_key(im);
+            if (im->expected % PROGRESS_RECORDS == 0)
+                report_progress(im, "check", im->expected);
+            continue;
         }
+
+        /* No option accepts a file that cannot be decoded, or that is refused before its first
+         * valid record. In CSV, a refusal casts doubt on the rows above it too. The second reading
+         * reports the errors that are accepted. */
+        has_errors = true;
+        is_refused =
+            rc == -EIO ||
+            (rc == -EINVAL && (im->expected == 0 || format_is_csv(im->options->splitter.format)));
+        if (is_refused || !im->options->allow_malformed)
+            count_bad_input(im, rc);
+    }
+    ops_progress(im->options->observer, NULL);
+
+    if (is_refused)
+        ops_detail(im->error, "nothing was imported");
+    else if (im->counts.failed > 0 && im->expected > 0)
+        refuse_malformed(im, "nothing was imported");
+    if (im->counts.failed > 0) {
+        im->counts.records = im->expected;
+        return false;
     }
 
     im->looked_ahead = true;
@@ -880,11 +925,14 @@ static void store_records(struct import *im)
     uv_run(&connection->loop, UV_RUN_NOWAIT);
 }
 
-static struct import *import_create(const struct import_options *options, struct ops_error *error)
+static struct import *import_create(const struct import_options *options,
+                                    struct import_result *ret_result, struct ops_error *error)
 {
     struct import *im = abort_if_null(calloc(1, sizeof *im));
     im->options = options;
     im->error = error;
+    im->result = ret_result;
+    ret_result->key_count = 0;
     error->status = 0;
     if (options->guard != NULL)
         im->accepted = ledger_view_newest(&options->guard->view);
@@ -935,10 +983,9 @@ int import_run(struct connection *connection, const struct import_options *optio
     if (options->plan && options->create)
         return import_dry_run(options, ret_result, error);
 
-    struct import *im = import_create(options, error);
+    struct import *im = import_create(options, ret_result, error);
     im->connection = connection;
     im->plan = options->plan ? ret_result : NULL;
-    ret_result->key_count = 0;
     bool usable = !im->source.can_rewind || look_ahead(im);
 
     if (error->status == 0 && usable && options->create) {
@@ -947,9 +994,8 @@ int import_run(struct connection *connection, const struct import_options *optio
             ops_fail(error, rc, "collection %s: %s", options->collection, ops_strerror(rc));
     }
 
-    /* A file with errors and no valid record gets no collection, but is read again to report
-     * them. */
-    if (error->status == 0)
+    /* A file with only accepted errors gets no collection, but is read again to report them. */
+    if (error->status == 0 && im->counts.failed == 0)
         store_records(im);
     return report_and_destroy(im, ret_result);
 }
@@ -957,9 +1003,8 @@ int import_run(struct connection *connection, const struct import_options *optio
 int import_dry_run(const struct import_options *options, struct import_result *ret_result,
                    struct ops_error *error)
 {
-    struct import *im = import_create(options, error);
+    struct import *im = import_create(options, ret_result, error);
     double begun = seconds_now();
-    ret_result->key_count = 0;
 
     while (read_next_record(im)) {
         struct key_set_entry *entry =
@@ -969,7 +1014,7 @@ int import_dry_run(const struct import_options *options, struct import_result *r
         if (entry->number != UINT64_MAX)
             count_duplicate(im, "an earlier");
         entry->number = im->counts.records++;
-        preview_key(im, ret_result);
+        preview_key(im);
         if (record_is_erased(im))
             count_erased(im, im->record.key, im->record.key_len, im->record.line);
         else
@@ -986,6 +1031,9 @@ int import_dry_run(const struct import_options *options, struct import_result *r
         }
     }
 
+    if (error->status == 0 && im->counts.failed > 0 && im->counts.records > 0 &&
+        !options->allow_malformed)
+        refuse_malformed(im, "the import would fail");
     im->counts.seconds = seconds_now() - begun;
     return report_and_destroy(im, ret_result);
 }

@@ -8,7 +8,7 @@
 
 #include "client/tools/ops/encryption/encrypted_file.h"
 #include "client/tools/ops/erasure/guard.h"
-#include "client/tools/ops/transfer/csv_layout.h"
+#include "client/tools/ops/transfer/import_layout.h"
 
 struct import_options {
     const char *collection;
@@ -21,6 +21,7 @@ struct import_options {
     bool replace;     /* replace stored records that differ, instead of stopping at the first */
     bool drop_expiry; /* store the records without their expiry times */
     bool allow_duplicates; /* a repeated key is not an error */
+    bool allow_malformed;  /* invalid records are skipped, and the others are stored */
     bool create;           /* create the collection if it is missing */
     bool if_absent;        /* skip each key that has a record, whatever its value */
     bool plan;             /* compare the records with the collection's, but write nothing */
@@ -56,7 +57,7 @@ enum { IMPORT_PREVIEW_KEYS = 10 };
 struct import_result {
     struct import_counts counts;
     struct csv_layout layout; /* a CSV or TSV file's layout; the caller frees its header */
-    /* The first keys of a dry run. */
+    /* The first keys of the input. */
     struct {
         uint8_t bytes[KHO_KEY_MAX];
         size_t len;
@@ -66,7 +67,8 @@ struct import_result {
 };
 
 /* Runs the import until it has finished or SIGINT arrives. A regular file is read twice, and
- * nothing is written if the first pass cannot decode it. The result is set in any case.
+ * nothing is written if the first pass cannot decode it, or finds an invalid record. Other input
+ * ends above its first invalid record. The result is set in any case.
  *
  * Returns 0 if the whole file was processed, even if single records have failed. Otherwise it
  * returns OPS_EUSAGE if the file needs another option, OPS_EFAILED if it is unusable or the import

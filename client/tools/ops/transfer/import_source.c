@@ -66,7 +66,6 @@ void import_source_init(struct import_source *source, const struct import_option
 {
     source->options = options;
     source->read_bytes = 0;
-    source->records = 0;
     format_reader_init(&source->reader, &options->splitter, options->encoding,
                        options->keyring.count > 0 ? decrypt_cb : read_cb, source);
     source->can_rewind = inspect(source);
@@ -128,12 +127,6 @@ int import_source_next(struct import_source *source, struct format_record *ret_r
         source->polling = true;
         uv_poll_start(&source->poll, UV_READABLE, readable_cb);
     }
-
-    /* If the first record turns out to be the only one, its array may hold the real records. */
-    if (rc == 1 && source->records++ == 0 &&
-        source->reader.splitter.json_position == JSON_IN_SEQUENCE)
-        source->first_wraps_array = json_text_wraps_array(
-            (struct json_text){ret_record->value, ret_record->value + ret_record->value_len});
     return rc;
 }
 
@@ -155,23 +148,4 @@ void import_source_report_notes(const struct import_source *source)
     if (s->empty_rows > 0)
         ops_warn(observer, "%s: note: skipped %s row%s with only empty fields", name,
                  human_count(s->empty_rows, &count), plural(s->empty_rows));
-
-    if (s->keys.words > 0 && s->keys.words < s->keys.codes)
-        ops_warn(observer,
-                 "%s:%llu: note: unlike most keys, this one is no number or code; the row counts "
-                 "as a record",
-                 name, (unsigned long long)s->keys.word_line);
-
-    if (s->marks > 0)
-        ops_warn(observer,
-                 "%s: note: removed the apostrophe that keeps a formula as text from %s cell%s; "
-                 "--literal keeps it",
-                 name, human_count(s->marks, &count), plural(s->marks));
-
-    if (source->first_wraps_array && source->records == 1)
-        ops_warn(
-            observer,
-            "%s: note: the whole file is one record; if the array in it holds the records, extract "
-            "the array first, for example with jq",
-            name);
 }

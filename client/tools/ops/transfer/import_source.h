@@ -16,8 +16,6 @@ struct import_source {
     /* Private state. */
     const struct import_options *options;
     struct encrypted_reader *decrypter; /* NULL without a master key */
-    uint64_t records;                   /* the valid records that have been read */
-    bool first_wraps_array; /* the first record is a JSON object around an array of objects */
     bool uses_poll;
     bool readable;  /* the poll has fired since the last read */
     int file_flags; /* the input's flags before libuv changed them */
@@ -42,7 +40,7 @@ void import_source_stop_polling(struct import_source *source);
 
 /* Works like format_reader_next(). */
 int import_source_next(struct import_source *source, struct format_record *ret_record);
-/* Warns about input that is valid, but may not be what the file's author meant. */
+/* Says which rows were skipped because they are no records. */
 void import_source_report_notes(const struct import_source *source);
 
 #endif

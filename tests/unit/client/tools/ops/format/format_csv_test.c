@@ -7,23 +7,40 @@
     "if the file has no header"
 #define RAGGED(line, found, wanted)                                                                \
     "!f:" line ": the row has " found " instead of " wanted "; correct or delete it, or give "     \
-    "--accept-ragged|"
+    "--accept-ragged unless a line break has cut a row|"
 #define JOINED(line)                                                                               \
     "!f:" line ": quotes join several complete rows into the one that begins here; give "          \
     "--no-quotes if they are ordinary characters, or --accept-multiline if a field has several "   \
     "lines|"
-#define NO_RECORD(key)                                                                             \
-    "!f:3: the row with the key \"" key "\" may be a footer or another header, so the import "     \
-    "ends here; delete a footer, import concatenated files one by one, or give --header if all "   \
-    "further rows are records|"
-#define SECOND_ROW                                                                                 \
-    "!f:2: this row has a label above a column of codes, so it may be a second row of the "        \
-    "header; delete it, or give --header if it is a record|"
+#define UNLIKE(line, key, what)                                                                    \
+    "!f:" line ": the row with the key \"" key "\" is unlike the records, so it may be " what      \
+    "; delete it, or give --header if it is a record|"
+#define FOOTER(line, key) UNLIKE(line, key, "a footer")
+#define SECOND_ROW(key)   UNLIKE("2", key, "a second row of the header")
+#define OTHER_TABLE                                                                                \
+    "!f:3: the row has names of the header, so it may begin another table; import concatenated "   \
+    "files one by one, or give --header if all further rows are records|"
+#define SAME_SHAPE(line, remedy)                                                                   \
+    "!f:" line ": this row has a field \"id\", but a row above it has its shape; " remedy          \
+    " if it is the header, or else name the key's column (--key code, --key name), or give "       \
+    "--no-header|"
+#define DELIMITER_IN_KEY(byte)                                                                     \
+    "!f:1: the first field has the byte " byte                                                     \
+    ", which may be a part of the delimiter; give the whole delimiter, as in --delimiter ';', or " \
+    "--delimiter none if the file has one column|"
+#define BACKSLASH                                                                                  \
+    "!f:1: the row has a backslash in its key or at its end; give --backslash-escapes if it "      \
+    "begins an escape, as in the exports of MySQL, or --literal if it is text|"
+#define MAY_BE_ESCAPED(line)                                                                       \
+    "!f:" line ": the row that begins here is malformed, and it or the row above has a "           \
+    "backslash; give --backslash-escapes if that begins an escape, as in the exports "             \
+    "of MySQL, or else correct the row|"
 
 static void expect_csv(struct splitter_options options, const char *file, const char *expected)
 {
     options.format = &format_csv;
     options.source = "f";
+    options.name_delimiter = ',';
     expect_with(&options, file, strlen(file), expected);
 }
 
@@ -61,18 +78,20 @@ static void test_header(void **state)
     expect(&format_csv, NULL, "no,ID,name\n1,007,An\n", "007@2=1,007,An|");
     expect(&format_csv, NULL, "ID,id\n1,2\n", "2@2=1,2|");
     expect(&format_csv, "mã số", FORMAT_BOM "MÃ SỐ ;tên\n7;An\n", "7@2=7;An|");
+    expect(&format_csv, "Số định danh", "\"SO\u0302\u0301 \nĐỊNH\u00A0DANH\",b\n7,x\n", "7@3=7,x|");
     expect(&format_csv, NULL, "id;price, EUR\n1;2,5\n", "1@2=1;2,5|");
     expect(&format_csv, NULL, "\"a,\nb\";\"id\"\n\"x\";\"1\"\n", "1@3=\"x\";\"1\"|");
     expect(&format_csv, "b", "a|b\n1|x\n", "x@2=1|x|");
     expect(&format_csv, NULL, "a,b\tid\n1,2\tx\n", "x@2=1,2\tx|");
     expect(&format_tsv, NULL, "id,b\n1,x\n", "1@2=1,x|");
     expect(&format_csv, NULL, "sep=:\r\nid:c\r\n1,2:x\r\n", "1,2@3=1,2:x|");
-    expect(&format_csv, NULL, "List of people,,\n,,\nDate:,2026,\nid,a,b\n1,x,y\n", "1@5=1,x,y|");
+    expect(&format_csv, NULL, "List of people,,\n,,\nDate:,2026,,\nid,a,b,c\n1,x,y,z\n",
+           "1@5=1,x,y,z|");
     expect(&format_csv, "Code",
            "\"Source\",\"Bank\",\n\n\"Name\",\"Code\",\"1960\",\n\"V\",\"VN\",\"\",\n",
            "VN@4=\"V\",\"VN\",\"\",|");
 
-    expect_csv((struct splitter_options){.csv.delimiter = '#'}, "id#b\n1#x\n", "1@2=1#x|");
+    expect_csv((struct splitter_options){.csv.delimiter = "#"}, "id#b\n1#x\n", "1@2=1#x|");
     expect_csv((struct splitter_options){.csv.delimiter = CSV_NO_DELIMITER}, "id\n1,x\n",
                "1,x@2=1,x|");
 }
@@ -87,9 +106,11 @@ static void test_unclear_header(void **state)
     expect(&format_csv, NULL, "id:n\n1:x\n",
            NO_ID("--key id:n") "; if it has several columns, check --delimiter and --format|");
     expect(&format_csv, NULL, "code,name\nIN,India\nID,Indonesia\nIR,Iran\n",
-           "!f:3: this row has a field \"id\", but is below another complete row; delete the lines "
-           "above it if it is the header, or else name the key's column (--key code, --key name), "
-           "or give --no-header|");
+           SAME_SHAPE("3", "delete the lines above it"));
+    expect(&format_csv, NULL, ",code,name\n0,ID,Indonesia\n1,IR,Iran\n",
+           SAME_SHAPE("2", "give --header"));
+    expect_csv((struct splitter_options){.force_header = true}, "Date:,2026,\nid,a,b\n1,x,y\n",
+               "1@3=1,x,y|");
     expect(&format_csv, "2", "a,b\n1,2\n",
            "!f:1: --key is a number, so the first row may be a header or a record; add --header or "
            "--no-header, or name the key's column (--key a, --key b)|");
@@ -97,13 +118,47 @@ static void test_unclear_header(void **state)
            "!f:1: 2 columns are named \"id\"; choose one by its number, as in --header --key 3|");
     expect(&format_csv, "{a}/{c}", "a,b\n1,2\n",
            "!f:1: the header has no column \"c\"; use its names (--key a, --key b)|");
+}
 
-    const struct splitter_options headless = {.no_header = true};
-    expect_csv(headless, "1;2,5\n",
-               "!f:1: the first row has two delimiters; give --delimiter ',' or --delimiter ';'|");
-    expect_csv(headless, "1:x\n",
-               "!f:1: the row may have several columns; give --delimiter ':', or --delimiter none "
-               "if the file has one column|");
+/* Without a header, the delimiter is given, or else the first field must not contradict the name.
+ */
+static void test_delimiters(void **state)
+{
+    (void)state;
+    const struct splitter_options named = {.no_header = true};
+    expect_csv(named, "1;2,5\n", DELIMITER_IN_KEY("0x3B (';')"));
+    expect_csv(named, "1:x\n", DELIMITER_IN_KEY("0x3A (':')"));
+    expect_csv(named, "1+|An&|\n", DELIMITER_IN_KEY("0x7C ('|')"));
+    expect_csv(named, "1\001Tổ 5, Huế\n", DELIMITER_IN_KEY("0x01 ('?')"));
+    expect_csv(named, "\"1\";\"2,5\"\n", DELIMITER_IN_KEY("0x3B (';')"));
+    expect_csv(named, "\"a;b\",c;d\n", "a;b@1=\"a;b\",c;d|");
+    expect_csv(named, "sep=;\n1;2,5\n", "1@2=1;2,5|");
+    expect_with(&(struct splitter_options){.format = &format_csv, .source = "f", .no_header = true},
+                "1,x\n", 4,
+                "!f:1: without a header, nothing shows the delimiter; give it, as in --delimiter "
+                "',' or --delimiter tab|");
+
+    expect_csv(
+        (struct splitter_options){.no_header = true, .key_field = "2", .csv.delimiter = "||~"},
+        "a|||~\"b\n||~\"||~c\n||~||~\n|||~~|||~\n", "b\n||~@1=a|||~\"b\n||~\"||~c|~|@4=|||~~|||~|");
+    expect_csv((struct splitter_options){.csv.delimiter = "¦"}, "n¦id\nà¦1\n", "1@2=à¦1|");
+}
+
+/* MySQL's escapes are refused without their option, and only the key is decoded with it. */
+static void test_backslashes(void **state)
+{
+    (void)state;
+    struct splitter_options options = {.no_header = true};
+    expect_csv(options, "1,a\\\nb\n", BACKSLASH);
+    expect_csv(options, "a\\\\b,c\n", BACKSLASH);
+    expect_csv(options, "1,\"a \\\"b\\\" c\"\n", MAY_BE_ESCAPED("1"));
+    expect(&format_csv, NULL, "id,a\n1,a\\\nb\n", "1@2=1,a\\|" MAY_BE_ESCAPED("3"));
+    expect_csv((struct splitter_options){.no_header = true, .literal = true}, "a\\b,C:\\\n",
+               "a\\b@1=a\\b,C:\\|");
+
+    options.csv.backslashes = true;
+    expect_csv(options, "1,a\r\\\nb\\,c\\\\\n\"\\\"2\\\"\",\"\\\\\"\r\na\\tb\\\\c,\\N\n",
+               "1@1=1,a\r\\\nb\\,c\\\\|\"2\"@4=\"\\\"2\\\"\",\"\\\\\"|a\tb\\c@5=a\\tb\\\\c,\\N|");
 }
 
 /* A row with other columns, invalid quotes or no key is reported with its line. */
@@ -133,6 +188,8 @@ static void test_joined_rows(void **state)
     expect(&format_csv, NULL, "id\n\"k\nl\"\n", JOINED("2"));
     expect(&format_csv, NULL, "id,\"b\nk,x\"\nm,z\n", JOINED("1"));
     expect(&format_csv, NULL, "id,b\r\n1,\"x\r\n2,y\"\r\n", JOINED("2"));
+    expect_csv((struct splitter_options){.csv.allow_ragged = true}, "id,b\n1,\"x,\n2,y,\n3,5\",\n",
+               JOINED("2"));
 
     expect(&format_csv, NULL, "id,b\r\n1,\"x\n2,y\"\r\n", "1@2=1,\"x\n2,y\"|");
     expect(&format_csv, NULL, "id,b\n\"1\",\"x\n2,y\"\n", "1@2=\"1\",\"x\n2,y\"|");
@@ -144,40 +201,75 @@ static void test_joined_rows(void **state)
                "1@2=1,\"x|2@3=2,y\"|");
 }
 
-/* The same header again is skipped. Another header or a footer ends the reading. */
+/* The same header again is skipped. Another table ends the reading. */
 static void test_further_headers(void **state)
 {
     (void)state;
-    expect(&format_csv, NULL, "id,name\na,An\nsep=,\n" FORMAT_BOM "\"ID\",\"name\"\nb,Vu\n",
-           "a@2=a,An|b@5=b,Vu|");
-    expect(&format_csv, NULL, "id,name\na,An\nname,id\nVu,b\n", "a@2=a,An|" NO_RECORD("name"));
-    expect(&format_csv, NULL, "id,name\na,An\nid,town\nb,Hue\n", "a@2=a,An|" NO_RECORD("id"));
-    expect(&format_csv, NULL, "id,name\n001,An\nsố,tên\n002,Vu\n", "001@2=001,An|" NO_RECORD("số"));
-    expect(&format_csv, NULL, "id,sum\nC123,5\nTotal,5\n", "C123@2=C123,5|" NO_RECORD("Total"));
-    expect(&format_csv, NULL, "id,sum\n1,5\n(1 row),\n", "1@2=1,5|" NO_RECORD("(1 row)"));
-    expect(&format_csv, NULL, "id,a\n1,x\nNgười lập,\n", "1@2=1,x|" NO_RECORD("Người lập"));
-    expect(&format_csv, NULL, "id,a\n1,x\nMÃ NV,b\n", "1@2=1,x|" NO_RECORD("MÃ NV"));
-    expect(&format_csv, NULL, "id,name\nsố,tên\n001,An\n", "số@2=số,tên|" SECOND_ROW);
-    expect(&format_csv, NULL, "id,name\n--,----\n001,An\n", "--@2=--,----|" SECOND_ROW);
-    expect(&format_csv, NULL, "id,name\n(1),(2)\n001,An\n", "(1)@2=(1),(2)|" SECOND_ROW);
+    expect(&format_csv, NULL, "id,name\nk,An\nsep=,\n" FORMAT_BOM "\"ID\",\"name\"\nl,Vu\n",
+           "k@2=k,An|l@5=l,Vu|");
+    expect(&format_csv, NULL, "id,name\nk,An\nname,id\nVu,l\n", "k@2=k,An|" OTHER_TABLE);
+    expect(&format_csv, NULL, "id,name\n1,An\nid,town\n2,Hue\n", "1@2=1,An|" OTHER_TABLE);
+    expect(&format_csv, NULL, "id,a,b\nk,x,y\nid,a,c\n", "k@2=k,x,y|" OTHER_TABLE);
 
     expect(&format_csv, NULL, "id,country\n1,VN\n2,ID\n", "1@2=1,VN|2@3=2,ID|");
-    expect(&format_csv, NULL, "id,v\n001,a\n001/tax 2,b\n", "001@2=001,a|001/tax 2@3=001/tax 2,b|");
-    expect(&format_csv, NULL, "id,age\nlan1,30\nminh,40\n", "lan1@2=lan1,30|minh@3=minh,40|");
-    expect(&format_csv, NULL, "id,name\n1,An\nadmin,Root\n", "1@2=1,An|admin@3=admin,Root|");
-    expect(&format_csv, NULL, "id,name\nHà Nội,x\n1,An\n", "Hà Nội@2=Hà Nội,x|1@3=1,An|");
-    expect(&format_csv, NULL, "id,v\nsum,x\nage,y\n3,z\n", "sum@2=sum,x|age@3=age,y|3@4=3,z|");
+    expect(&format_csv, NULL, "id,name\nIN,India\nID,Indonesia\n",
+           "IN@2=IN,India|ID@3=ID,Indonesia|");
+    expect(&format_csv, NULL, "id,name\nH-1,Pest\nID,Indonesia\n",
+           "H-1@2=H-1,Pest|ID@3=ID,Indonesia|");
+}
+
+/* Only the row below the header can be a part of it, and only its shape decides. */
+static void test_second_header(void **state)
+{
+    (void)state;
+    expect(&format_csv, NULL, "id,name\nsố,tên\n,\n001,An\n", SECOND_ROW("số") "001@4=001,An|");
+    expect(&format_csv, NULL, "id,name\nMã NV,Tên\nNV1,An\n", SECOND_ROW("Mã NV") "NV1@3=NV1,An|");
+    expect(&format_csv, NULL, "id,name\n--,----\nk,An\n", SECOND_ROW("--") "k@3=k,An|");
+    expect(&format_csv, NULL, "id,name\n#adm1,#name\nk,An\n", SECOND_ROW("#adm1") "k@3=k,An|");
+    expect(&format_csv, NULL, "id,n\n(1),(2)\n1,5\n", SECOND_ROW("(1)") "1@3=1,5|");
+    expect(&format_csv, NULL, "id,a,b,c\nA,1,2,3=1+2\n1,2,3,5\n", SECOND_ROW("A") "1@3=1,2,3,5|");
+
+    expect(&format_csv, NULL, "id,a,b\n1,2,3\n4,5,6\n", "1@2=1,2,3|4@3=4,5,6|");
+    expect(&format_csv, NULL, "id,name\nNO,Norway\nNO-03,Oslo\n",
+           "NO@2=NO,Norway|NO-03@3=NO-03,Oslo|");
+    expect(&format_csv, NULL, "id,a\n1,x\nsố,tên\n2,y\n", "1@2=1,x|số@3=số,tên|2@4=2,y|");
+    expect_csv((struct splitter_options){.force_header = true}, "id,a\nsố,tên\n1,x\n",
+               "số@2=số,tên|1@3=1,x|");
+}
+
+/* Only the last row can be a footer, and only its shape decides. */
+static void test_footer(void **state)
+{
+    (void)state;
+    expect(&format_csv, NULL, "id,sum\nC123,5\nSumme,5\n,\n",
+           "C123@2=C123,5|" FOOTER("3", "Summe"));
+    expect(&format_csv, NULL, "id,sum\n1,5\n(1 row),\n", "1@2=1,5|" FOOTER("3", "(1 row)"));
+    expect(&format_csv, NULL, "id,a\n1,x\nCộng,1 người\nNgười lập,",
+           "1@2=1,x|Cộng@3=Cộng,1 người|" FOOTER("4", "Người lập"));
+
+    expect(&format_csv, NULL, "id,v\n001,5\n001/tax 2,5\n", "001@2=001,5|001/tax 2@3=001/tax 2,5|");
+    expect(&format_csv, NULL, "id,name\n1,An\ntotal,Root\n", "1@2=1,An|total@3=total,Root|");
+    expect(&format_csv, NULL, "id,v\nk1,5\nsum,5\nk2,5\ntotal,5\n",
+           "k1@2=k1,5|sum@3=sum,5|k2@4=k2,5|total@5=total,5|");
     expect_csv((struct splitter_options){.force_header = true}, "id,sum\n1,5\ntotal,5\n",
                "1@2=1,5|total@3=total,5|");
 }
 
-/* Only the apostrophe before a formula is a mark, and only one is removed. */
+/* A mark is removed. An apostrophe alone is text, but before a formula an option must decide. */
 static void test_marks(void **state)
 {
     (void)state;
-    expect(&format_csv, "@id", "'@id,a,b\n'=k,\"'+A1\nx\",''-B2\n7,'+84 90,'tis\n",
-           "=k@2==k,\"+A1\nx\",'-B2|7@4=7,'+84 90,'tis|");
-    expect_csv((struct splitter_options){.literal = true}, "id,a\n 1,'=A1\n", " 1@2= 1,'=A1|");
+    expect(&format_csv, NULL, "id,a\n1,'-' is none\n",
+           "!f:2: column 2 has an apostrophe before a formula; give --literal if the apostrophe is "
+           "text, or --unmark if an export of kho 0.6.0 has added it|");
+    expect_csv((struct splitter_options){.bare_marks = true, .key_field = "@id"},
+               "'@id,a,b\n'=k1,\"'+A1\nx\",''-B2\n7,'+84 90,'tis\n",
+               "=k1@2==k1,\"+A1\nx\",'-B2|7@4=7,'+84 90,'tis|");
+    expect(&format_csv, "@id",
+           CSV_MARK "@id,a\n" CSV_MARK "=k,\"x\n" CSV_MARK "+A1;'" CSV_MARK "\u2060\"\nl,'tis;'=\n",
+           "=k@2==k,\"x\n+A1;" CSV_MARK "\"|l@4=l,'tis;'=|");
+    expect_csv((struct splitter_options){.literal = true}, "id,a\n 1,'=A1" CSV_MARK "\n",
+               " 1@2= 1,'=A1" CSV_MARK "|");
 }
 
 int main(void)
@@ -186,7 +278,9 @@ int main(void)
         cmocka_unit_test(test_rows),           cmocka_unit_test(test_header),
         cmocka_unit_test(test_unclear_header), cmocka_unit_test(test_invalid_rows),
         cmocka_unit_test(test_joined_rows),    cmocka_unit_test(test_further_headers),
-        cmocka_unit_test(test_marks),
+        cmocka_unit_test(test_marks),          cmocka_unit_test(test_delimiters),
+        cmocka_unit_test(test_backslashes),    cmocka_unit_test(test_second_header),
+        cmocka_unit_test(test_footer),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

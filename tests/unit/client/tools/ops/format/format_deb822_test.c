@@ -35,8 +35,7 @@ static void test_deb822_refusals(void **state)
            "!f:2: the field Package appears twice in this stanza; separate stanzas with an empty "
            "line|");
     expect(&format_deb822, NULL, "Package:\n a\n\nPackage: b\n",
-           "!f:1: the key field Package has no text on its first line; choose "
-           "another field with --key|b@4=Package: b|");
+           "!f:1: the record's key is empty; choose another field with --key|b@4=Package: b|");
 }
 
 int main(void)

@@ -21,18 +21,35 @@ static void test_jsonl_refusals(void **state)
 {
     (void)state;
     expect(&format_jsonl, NULL, "{\"id\":null}\n[1]\n{\"x\":1}\n{\"id\":\"\"}\n{\"id\":1}\n",
-           "!f:1: the member \"id\" is neither a string nor a number; name another with --key|"
-           "!f:2: the record has no member \"id\"; name the key with --key|"
-           "!f:3: the record has no member \"id\"; name the key with --key|"
+           "!f:1: the record has no string or number in \"id\"; name the key's member (--key NAME)|"
+           "!f:2: the record has no member \"id\"; name the key's member (--key NAME)|"
+           "!f:3: the record has no member \"id\"; name the key's member (--key x)|"
            "!f:4: the record's key is empty; choose another field with --key|"
            "1@5={\"id\":1}|");
     expect(&format_jsonl, NULL, "{\"id\":\"\\ud800\"}",
            "!f:1: the member \"id\" contains an unpaired surrogate, which has no UTF-8 form; name "
            "another with --key|");
-    expect(
-        &format_json, NULL, "{\"all\": [{\"id\":1}]}",
-        "!f:1: the record has no member \"id\"; name the key with --key. If this object wraps the "
-        "array of records, extract the array first, for example with jq|");
+    expect(&format_json, NULL, "{\"all\": [{\"id\":1}]}",
+           "!f:1: the record has no member \"id\"; name the key's member (--key NAME), or extract "
+           "the array with the records, for example with jq|");
+}
+
+/* A name matches as a column's does, and a refusal lists the paths that work. */
+static void test_json_names(void **state)
+{
+    (void)state;
+    static const char mongo[] = "{\"n\":1,\"_id\":{\"$oid\":\"a\"},\"ok\":true}";
+    expect(&format_jsonl, NULL, mongo,
+           "!f:1: the record has no member \"id\"; name the key's member (--key n, --key "
+           "'_id.$oid')|");
+    expect(&format_jsonl, "_id", mongo,
+           "!f:1: the record has no string or number in \"_id\"; name the key's member (--key "
+           "'_id.$oid')|");
+    expect(&format_jsonl, "doc.mã số", "{\"Doc\":{\" MA\\u0303 SỐ\":7}}",
+           "7@1={\"Doc\":{\" MA\\u0303 SỐ\":7}}|");
+    expect(&format_jsonl, NULL, "{\"id\":1,\"ID\":2}\n{\"Id\":1,\"ID\":2}",
+           "1@1={\"id\":1,\"ID\":2}|!f:2: the record has no member \"id\"; name the key's member "
+           "(--key Id, --key ID)|");
 }
 
 /* Wherever a JSON line is truncated, only that line is lost. */
@@ -73,7 +90,7 @@ static void test_json_array_refusals(void **state)
     (void)state;
     expect(
         &format_json, NULL, "[7,\n{\"id\":1},\n{\"id\":2}",
-        "!f:1: the record has no member \"id\"; name the key with --key|1@2={\"id\":1}|"
+        "!f:1: the record has no member \"id\"; name the key's member (--key NAME)|1@2={\"id\":1}|"
         "!f:3: the file ends before the JSON array is closed; it is truncated, or a bracket or a "
         "quote is missing|");
     expect(&format_json, NULL, "[{\"id\":1} {\"id\":2},{\"id\":3}]",
@@ -126,21 +143,18 @@ static void test_json_syntax(void **state)
     }
 }
 
-static bool wraps_array(const char *text)
-{
-    const uint8_t *begin = (const uint8_t *)text;
-    return json_text_wraps_array((struct json_text){begin, begin + strlen(text)});
-}
-
-/* A JSON object is recognised as a wrapper if any of its members is an array of objects. Brackets
- * inside a string do not count. */
+/* A .json file whose only object has an array of objects is refused. Brackets inside a string do
+ * not count. */
 static void test_json_wrapper(void **state)
 {
     (void)state;
-    assert_true(wraps_array("{\"id\":\"r\",\"data\":[{},{}]}"));
-    assert_true(wraps_array(" {\"data\": [ {} ], \"id\": 1}"));
-    assert_false(wraps_array("{\"id\":\"\\\"[{\",\"tags\":[1]}"));
-    assert_false(wraps_array("[[{}]]"));
+    expect(&format_json, NULL, " {\"data\": [ {} ], \"id\": 1}\n\n",
+           "!f:1: the file is one object with an array of objects; extract the array if it has the "
+           "records, for example with jq, or give --format jsonl if the object is the record|");
+    expect(&format_jsonl, NULL, "{\"id\":1,\"a\":[{}]}", "1@1={\"id\":1,\"a\":[{}]}|");
+    expect(&format_json, NULL, "{\"id\":1,\"a\":[{}]}\n\n{\"id\":2}",
+           "1@1={\"id\":1,\"a\":[{}]}|2@3={\"id\":2}|");
+    expect(&format_json, NULL, "{\"id\":\"[{\",\"a\":[1]}", "[{@1={\"id\":\"[{\",\"a\":[1]}|");
 }
 
 /* In every format with fields, a template composes the key. Fields that make it ambiguous fail. */
@@ -155,20 +169,20 @@ static void test_key_templates(void **state)
     expect(&format_jsonl, "c{id}/tax/{in.year}",
            "{\"in\":{\"year\":2026},\"id\":\"\\u0041\"}\n{\"id\":1}\n",
            "cA/tax/2026@1={\"in\":{\"year\":2026},\"id\":\"\\u0041\"}|"
-           "!f:2: the record has no member \"in.year\"; name the key with --key|");
+           "!f:2: the record has no member \"in.year\"; name the key's member (--key id)|");
     assert_false(key_template_parse(&key, "{a}{b}"));
     expect(&format_csv, "{a} {b}", "a,b\nLe,Van An\nLe Van,An\n",
            "Le Van An@2=Le,Van An|"
            "!f:3: the key's field \"a\" overlaps the ' ' that ends it in --key; choose another "
            "separator|");
     expect(&format_deb822, "{B}_{A}", "A: 1\nB: 2\n", "2_1@1=A: 1\nB: 2|");
-    expect(
-        &format_csv, "{id}/{1}", "kind,id\na/b,\"7\"\n,7\nb,7/a\nb\n",
-        "7/a/b@2=a/b,\"7\"|"
-        "!f:3: the key's field \"1\" is empty; choose another field with --key|"
-        "!f:4: the key's field \"id\" contains '/', which also ends it in --key; correct the "
-        "record, or choose another character|"
-        "!f:5: the row has 1 column instead of 2; correct or delete it, or give --accept-ragged|");
+    expect(&format_csv, "{id}/{1}", "kind,id\na/b,\"7\"\n,7\nb,7/a\nb\n",
+           "7/a/b@2=a/b,\"7\"|"
+           "!f:3: the key's field \"1\" is empty; choose another field with --key|"
+           "!f:4: the key's field \"id\" contains '/', which also ends it in --key; correct the "
+           "record, or choose another character|"
+           "!f:5: the row has 1 column instead of 2; correct or delete it, or give --accept-ragged "
+           "unless a line break has cut a row|");
 }
 
 int main(void)
@@ -180,6 +194,7 @@ int main(void)
         cmocka_unit_test(test_json_layouts),
         cmocka_unit_test(test_json_array_refusals),
         cmocka_unit_test(test_json_keys),
+        cmocka_unit_test(test_json_names),
         cmocka_unit_test(test_key_templates),
         cmocka_unit_test(test_json_syntax),
         cmocka_unit_test(test_json_wrapper),

@@ -170,7 +170,7 @@ static void test_other_files(void **state)
         {LITERAL("\x28\xB5\x2F\xFD\4\x58"), "not valid UTF-8"},
         {LITERAL("BZh91AY&SY\xC1\xC0\x80\xE2\0\0\1"), "not valid UTF-8"},
         {LITERAL("%PDF-1.7\n1 0 obj\n"), "no column \"id\""},
-        {LITERAL("PAR1\x15\4\x15\x80\1\x15\x4C"), "not valid UTF-8"},
+        {LITERAL("PAR1\x15\4\x15\x80\1\x15\x4C"), "Load with Spark"},
         {LITERAL("SQLite format 3\0\x10\0\1\1\0\x40\x20\x20\0\0"), "binary data"},
         {LITERAL("\x7F\x45LF\2\1\1\0\0\0\0\0\0\0"), "binary data"},
         {LITERAL("khoE\1\0\0\0\x9A"), "--key-file"},

@@ -50,8 +50,8 @@ static void expect_damage(const char *file, size_t len, const char *before, cons
     assert_memory_equal(whole.text, before, strlen(before));
     const char *refusal = whole.text + strlen(before);
     assert_memory_equal(refusal, prefix, strlen(prefix));
-    assert_non_null(strstr(refusal, "the file is damaged or truncated here; the earlier records "
-                                    "were stored; import the rest from another copy|"));
+    assert_non_null(strstr(refusal, "the file is damaged or truncated here; the rest is skipped, "
+                                    "so import another copy|"));
     assert_ptr_equal(strchr(refusal, '|') + 1, whole.text + whole.len);
     for (size_t read_size = 1; read_size < 60; read_size += 7) {
         split(&options, file, len, 0, read_size, &transcript);

@@ -18,8 +18,8 @@ static void test_lines(void **state)
     expect(&format_lines, NULL, "\xEF\xBB\xBFone\n", "f:1@1=one|");
 }
 
-/* A record over the size limit is reported once with its first line, and the next record is read
- * normally. The test uses a limit of a few bytes. */
+/* A record over the size limit is reported with its first line, and ends the reading. The test uses
+ * a limit of a few bytes. */
 static void test_overlong(void **state)
 {
     (void)state;
@@ -31,8 +31,11 @@ static void test_overlong(void **state)
                  {&format_jsonl, "{\"id\":\"x\"}\n", "\n"},
                  {&format_csv, "x,1\n", "\n"}};
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
-        struct splitter_options options = {
-            .format = cases[i].format, .source = "f", .no_header = true, .value_max = 20};
+        struct splitter_options options = {.format = cases[i].format,
+                                           .source = "f",
+                                           .no_header = true,
+                                           .value_max = 20,
+                                           .csv.delimiter = ","};
         for (size_t size = 12; size < 60; size++) {
             char file[256] = "", dots[64] = "";
             memset(dots, '.', size);
@@ -59,15 +62,18 @@ static void test_overlong_ends(void **state)
     static const struct format *const all[] = {&format_lines, &format_deb822, &format_jsonl,
                                                &format_csv};
     for (size_t i = 0; i < 4; i++) {
-        struct splitter_options options = {
-            .format = all[i], .source = "f", .no_header = true, .value_max = 8};
+        struct splitter_options options = {.format = all[i],
+                                           .source = "f",
+                                           .no_header = true,
+                                           .value_max = 8,
+                                           .csv.delimiter = ","};
         for (size_t read_size = 1; read_size < 50; read_size++) {
             const char *file = "P:.........................................";
             split(&options, file, strlen(file), 0, read_size, &transcript);
-            assert_string_equal(
-                transcript.text,
-                "!f:1: the record that begins here exceeds the value size limit of "
-                "8 bytes; split it, or store the data elsewhere and keep only a reference to it|");
+            assert_string_equal(transcript.text,
+                                "!f:1: the record that begins here exceeds the value size limit of "
+                                "8 bytes, so the rest of the file is skipped; check its quotes, "
+                                "split it, or store only a reference to its data|");
         }
     }
     struct splitter_options options = {.format = &format_deb822, .source = "f", .value_max = 24};
@@ -77,7 +83,7 @@ static void test_overlong_ends(void **state)
     for (size_t read_size = 1; read_size < 100; read_size++) {
         split(&options, file, strlen(file), 0, read_size, &transcript);
         assert_null(strstr(transcript.text, "no@"));
-        assert_non_null(strstr(transcript.text, "yes@4="));
+        assert_null(strstr(transcript.text, "yes@"));
     }
 }
 
@@ -181,7 +187,7 @@ static void test_fit(void **state)
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
         struct splitter judge;
         struct splitter_options options = {
-            .format = cases[i].format, .no_header = true, .csv.delimiter = ','};
+            .format = cases[i].format, .no_header = true, .csv.delimiter = ","};
         struct format_record record = {.key = (const uint8_t *)cases[i].key,
                                        .key_len = strlen(cases[i].key),
                                        .value = (const uint8_t *)cases[i].value,
