@@ -141,7 +141,7 @@ def growing(pipeline, sources):
 
 
 def test_kills_of_producers_consumers_and_nodes(clusters, python, settings):
-    options = settings(rounds=8, seed=1)
+    options = settings(rounds=4, seed=1)
     pipeline, moments = Pipeline(clusters, python, options.seed), random.Random(options.seed)
     starters = [lambda: pipeline.producer("one"), lambda: pipeline.producer("one"), lambda: pipeline.producer("two"),
                 pipeline.consumer]

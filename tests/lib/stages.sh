@@ -219,9 +219,12 @@ stage_models() {
     run_ctest "$release" -L model -LE model-long
 }
 
+# CI runs the placement of thousands of nodes only in the release build. Smaller tests reach the same code.
 stage_asan() {
+    local repetitive=(-E '^unit\.placement_(many|servers)_test$')
+    [ "$tier" != full ] || repetitive=()
     build_asan
-    run_ctest "$asan" -L 'unit|fuzz'
+    run_ctest "$asan" -L 'unit|fuzz' "${repetitive[@]}"
 }
 
 stage_tsan() {

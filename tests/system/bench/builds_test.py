@@ -42,8 +42,8 @@ BUILDS = {
     "contributing": (documented("CONTRIBUTING.md"), "build-release"),
 }
 
-# CI has the pairs in which a script shares a directory with a command that a user types.
-MAIN_PAIRS = [{"quickstart", "readme"}, {"tests", "contributing"}]
+# CI has the pairs in which a script finds the directory of a command that a user has typed.
+MAIN_PAIRS = [("readme", "quickstart"), ("contributing", "tests")]
 
 
 class Tree:
@@ -88,7 +88,7 @@ class Tree:
         return int(re.search(r"^cache_miss\t(\d+)", printed, re.M)[1])
 
 
-@pytest.mark.parametrize("first, second", [pytest.param(*pair, marks=() if set(pair) in MAIN_PAIRS else pytest.mark.slow)
+@pytest.mark.parametrize("first, second", [pytest.param(*pair, marks=() if pair in MAIN_PAIRS else pytest.mark.slow)
                                            for pair in itertools.permutations(BUILDS, 2)])
 def test_a_build_works_after_another(first, second):
     tree = Tree()

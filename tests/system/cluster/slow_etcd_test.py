@@ -58,8 +58,8 @@ def move_map_to_etcd(cluster, members):
     return urls, options
 
 
-@pytest.mark.parametrize("members", ["slow", "slow slow slow", "down slow", "down slow silent", "closing healthy",
-                                     "slow down closing"])
+@pytest.mark.parametrize("members", ["slow", "down slow silent", "closing healthy", *(
+    pytest.param(members, marks=pytest.mark.slow) for members in ("slow slow slow", "down slow", "slow down closing"))])
 def test_changes_are_committed_despite_slow_handshakes(cluster, members):
     _, options = move_map_to_etcd(cluster, members)
     cluster.kho(*options, "collection", "create", "later")

@@ -68,7 +68,7 @@ def test_gateway_warns_of_a_limit_that_does_not_suit(cluster):
     assert "give it at least 128 MiB" in gateway_in(MemoryLimit(100), cluster).log()
 
 
-@pytest.mark.parametrize("kind", ["downloads", "uploads", "records"])
+@pytest.mark.parametrize("kind", ["downloads", "uploads", pytest.param("records", marks=pytest.mark.slow)])
 def test_overloaded_gateway_stays_within_its_limit(cluster, settings, kind):
     """The stalled transfers of ten callers ask for several times the limit."""
     mib = settings(limit=128).limit

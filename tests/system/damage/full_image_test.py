@@ -78,6 +78,7 @@ def refused(members, load, audited):
 
 
 @pytest.mark.parametrize("audited", [True, pytest.param(False, marks=pytest.mark.slow)], ids=["audit_on", "audit_off"])
+@pytest.mark.parametrize("io_engine", ["uring", pytest.param("posix", marks=pytest.mark.slow)], indirect=True)
 def test_no_acknowledged_write_is_lost_on_a_full_disk(io_engine, clusters, settings, audited):
     opts = settings(rounds=1, seed=1, json="")
     random.seed(opts.seed)

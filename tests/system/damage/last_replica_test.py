@@ -36,7 +36,8 @@ def follow(cluster, nodes, step):
 
 
 # Node a is the map authority.
-@pytest.mark.parametrize("lost, damaged", [("bc", ""), ("ab", ""), ("", "ab"), ("a", "b"), ("c", "a")])
+@pytest.mark.parametrize("lost, damaged", [
+    ("ab", ""), ("", "ab"), ("c", "a"), *(pytest.param(*case, marks=pytest.mark.slow) for case in (("bc", ""), ("a", "b")))])
 def test_status_leads_from_one_copy_to_three(clusters, lost, damaged):
     nodes = {name: clusters.member(name) for name in "abc"}
     cluster = clusters.of(list(nodes.values()), partitions=16)

@@ -48,6 +48,7 @@ def repair(cluster):
 
 
 @pytest.mark.quick
+@pytest.mark.parametrize("io_engine", ["uring", pytest.param("posix", marks=pytest.mark.slow)], indirect=True)
 def test_an_import_succeeds_although_a_node_dies(io_engine, cluster):
     importing = Import(cluster)
     cluster.kill("b")
@@ -73,6 +74,7 @@ def test_an_import_succeeds_although_a_node_is_stopped(io_engine, cluster):
 
 @pytest.mark.quick
 @pytest.mark.lengthy
+@pytest.mark.parametrize("io_engine", ["uring", pytest.param("posix", marks=pytest.mark.slow)], indirect=True)
 def test_acknowledged_puts_survive_if_all_nodes_die_at_once(io_engine, cluster):
     cluster.kho("collection", "create", "single")
     acknowledged, unacknowledged, unexpected = {}, {}, []

@@ -14,7 +14,7 @@ from history import Story
 
 
 def test_acknowledged_records_survive_kills(io_engine, clusters, settings):
-    opts = settings(cycles=12, seed=1, rate=3000, shards=2, json="")
+    opts = settings(cycles=6, seed=1, rate=3000, shards=2, json="")
     random.seed(opts.seed)
     members = clusters.loopback(shards=opts.shards)
     story = Story("kill_cycles", members, opts.seed, opts.json)

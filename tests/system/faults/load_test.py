@@ -29,20 +29,18 @@ def hang(cluster, name):
     cluster.signal(name, signal.SIGCONT)
 
 
-@pytest.fixture(scope="module", params=[(kill, 12), (restart, 8), (hang, 8)],
-                ids=["kill", "restart", "hang"])
+@pytest.fixture(scope="module", params=[(kill, 3), (restart, 3), (hang, 3), *(
+    pytest.param((fault, 12), marks=pytest.mark.slow) for fault in (kill, restart, hang))],
+    ids=lambda param: "%s-%d" % (param[0].__name__, param[1]))
 def result(request, clusters):
-    """The report of a load during which a fault struck each node in turn for some seconds."""
-    fault, seconds = request.param
-    cluster = clusters.local(directory=fault.__name__)
+    """The report of a load during which a fault struck each node in turn."""
+    fault, rounds = request.param
+    cluster = clusters.local(directory="%s-%d" % (fault.__name__, rounds))
     load = Program(os.path.join(BIN, "system_load"), "--cluster", cluster.seeds(),
                    "--collection", "records", environment=cluster.as_service())
     wait_for("the load has written a record", lambda: cluster.kho("ls", "records", "--keys").out)
-    end = time.monotonic() + seconds - 1
-    rounds = 0
-    while time.monotonic() < end or rounds < 3:
-        fault(cluster, cluster.names[rounds % 3])
-        rounds += 1
+    for number in range(rounds):
+        fault(cluster, cluster.names[number % 3])
         time.sleep(0.3)
     result = load.stop(within=90).json()
     say("  %s, %d rounds" % (result, rounds))
