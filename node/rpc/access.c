@@ -21,6 +21,7 @@
 /* The collection in which a monitor or an auditor has every right but `erase`, without a grant. */
 #define HEALTH_COLLECTION "kho.health"
 #define MIRROR_COLLECTION "kho.mirror"
+#define LAYOUT_COLLECTION "kho.imports" /* a hold gets the CSV header of its source there */
 
 /* The key prefixes that clients other than admins may write in these two collections, which are not
  * audited. A prefix of auditors alone must be followed by exactly the auditor's name. */
@@ -649,6 +650,8 @@ int access_policy_load(const struct server *server, struct access_policy *policy
                                .objects = settings.objects,
                                .reports = strcmp(settings.name, HEALTH_COLLECTION) == 0 ||
                                           strcmp(settings.name, MIRROR_COLLECTION) == 0,
+                               .for_hold = settings.kind == KHO_COLLECTION_HOLD ||
+                                           strcmp(settings.name, LAYOUT_COLLECTION) == 0,
                                .quota_bytes = quota_bytes,
                                .keys = map_key_scheme(map, collection)};
     return 0;

@@ -89,6 +89,7 @@ struct access_policy {
     bool ledger;   /* the collection is a ledger of erasures (R14.11) */
     bool objects;  /* the collection has objects */
     bool reports;  /* a write must pass access_check_report() */
+    bool for_hold; /* adding a legal hold writes to the collection */
     uint64_t quota_bytes;
     struct key_scheme keys;
 };

@@ -16,6 +16,7 @@
 #include "node/rpc/request.h"
 #include "node/server/data/attested.h"
 #include "node/server/data/handle_probe.h"
+#include "node/server/data/quota.h"
 
 #include <assert.h>
 #include <errno.h>
@@ -87,8 +88,10 @@ static uint64_t prepare_group(struct conn *conn, struct access_policy *policy, c
             store_promise(server->store, &entries[i], &proposer, &probes[i], server->shared.now,
                           &response);
 
-            /* Ledgers and the jobs' reports may use the reserves (R4). */
-            response.fullness = policy->ledger || policy->reports ? WIRE_NOT_FULL : fullness;
+            /* Ledgers, the jobs' reports and small holds may use the reserves (R4). */
+            bool is_exempt = policy->ledger || policy->reports ||
+                             (policy->for_hold && quota_allows_hold(server, keys[i].collection));
+            response.fullness = is_exempt ? WIRE_NOT_FULL : fullness;
         }
         if (response.fullness == WIRE_INDEX_FULL && probes[i].state == WIRE_ABSENT)
             store_note_key_refused(server->store, server->shared.now);

@@ -28,8 +28,8 @@ enum { QUOTA_TOMBSTONES_MIN_BYTES = 1 << 20 };
 /* In a collection of objects, values that may be heads can exceed the quota by this much. An object
  * that fills the quota then gets its head, and the sweep can rewrite heads to free space. */
 enum { QUOTA_HEADS_BYTES = 1 << 20, QUOTA_HEAD_MAX = 256 << 10 };
-/* A collection of the jobs' reports may use the reserves of a full shard up to this size. */
-enum { QUOTA_REPORTS_BYTES = 4 << 20 };
+/* A hold, or a collection of the jobs' reports, may use a full shard's reserves up to this size. */
+enum { QUOTA_RESERVED_BYTES = 4 << 20 };
 /* All ledgers together may have this fraction of the keys that the index can have. */
 enum { QUOTA_LEDGERS_DIVISOR = 8 };
 
@@ -149,8 +149,15 @@ int quota_check_erasure(struct server *server, const struct store_entry *entry)
 
 bool quota_allows_report(const struct server *server, uint32_t collection)
 {
-    return store_collection_bytes(server->store, collection) < QUOTA_REPORTS_BYTES &&
+    return store_collection_bytes(server->store, collection) < QUOTA_RESERVED_BYTES &&
            !KHO_MUTATION(reports_are_puts);
+}
+
+bool quota_allows_hold(const struct server *server, uint32_t collection)
+{
+    /* There can be many holds, so their size alone would not protect the repairs. */
+    return store_collection_bytes(server->store, collection) < QUOTA_RESERVED_BYTES &&
+           store_reserves_are_ample(server->store);
 }
 
 static void ledgers_survey(const struct server *server, struct ledger_survey *survey)

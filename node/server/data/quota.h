@@ -16,6 +16,8 @@ int quota_check_erasure(struct server *server, const struct store_entry *entry);
 /* Returns true if a report in kho.health or kho.mirror may use the reserves of a full shard (R4).
  */
 bool quota_allows_report(const struct server *server, uint32_t collection);
+/* The same for a write with `for_hold` in its policy. */
+bool quota_allows_hold(const struct server *server, uint32_t collection);
 
 /* What quota_check_ledger() needs of the map, kept for a batch of writes. It starts zeroed. */
 struct ledger_survey {

@@ -317,6 +317,11 @@ enum wire_fullness store_fullness(const struct store *store)
     (void)store;
     return WIRE_NOT_FULL;
 }
+bool store_reserves_are_ample(const struct store *store)
+{
+    (void)store;
+    return true;
+}
 void store_note_key_refused(struct store *store, struct kho_now now)
 {
     (void)store, (void)now;

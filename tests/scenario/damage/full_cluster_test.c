@@ -6,6 +6,7 @@
 
 #include <stdio.h>
 
+#include <internal/base/placeholder.h>
 #include <internal/base/quantities.h>
 
 enum { SEGMENT_BYTES = 2 * MIB, RESERVE_BYTES = 4 * SEGMENT_BYTES };
@@ -150,6 +151,60 @@ static void expect_node_joins(struct story *s, enum kho_node_verb verb)
     assert_int_equal(client_map(s->admin->client)->partitions_rebalancing, 0);
 }
 
+/* Has the admin write one record, and returns the record's status. */
+static int write_item(struct story *s, enum client_verb verb, const char *collection,
+                      struct kho_item item)
+{
+    struct call_result call = {0};
+    story_await(s, &call, submit_records(&call, s->admin, verb, collection, &item, 1, 0));
+    const int status = call.results[0].status;
+    call_result_fini(&call);
+    return status;
+}
+
+/* Checks that the full replica n1 stops a placeholder, which the others have room for. */
+static void expect_placeholder_fails(struct story *s, int status)
+{
+    const struct kho_item item = {
+        .key = "new", .key_len = 3, .condition = KHO_IF_NEWER, .version = {PLACEHOLDER_COUNTER}};
+    assert_int_equal(write_item(s, CLIENT_DEL, "records", item), status);
+    assert_int_equal(story_call(s, CLIENT_GET, "new", NULL).version.counter, 0);
+}
+
+/* Creates a hold, and puts large values into it until they fail with `status`. Returns how many it
+ * has taken. */
+static uint32_t fill_hold(struct story *s, uint32_t count_max, int status)
+{
+    static const uint8_t value[600 << 10];
+    struct call_result call = {0};
+    struct map_collection records;
+    assert_true(map_find_collection(client_map(s->admin->client), 1, &records));
+    const struct kho_collection_info hold = {.name = KHO_HOLD_PREFIX "case.1",
+                                             .separator = -1,
+                                             .kind = KHO_COLLECTION_HOLD,
+                                             .state = KHO_COLLECTION_FILLING,
+                                             .dataset = records.dataset};
+    assert_int_equal(
+        story_finish(s, &call, submit_collection_create_with(&call, s->admin, &hold, 0)), 0);
+
+    uint32_t count = 0;
+    for (; count < count_max; count++) {
+        const struct kho_item item = {.key = &count,
+                                      .key_len = sizeof count,
+                                      .value = value,
+                                      .value_len = status != 0 ? sizeof value : 10,
+                                      .condition = KHO_IF_NEWER,
+                                      .version = {next_counter(s) - version_counter_at(20000), 2}};
+        const int written = write_item(s, CLIENT_PUT, hold.name, item);
+        story_run_ms(s, 100);
+        if (written != 0) {
+            assert_int_equal(written, status);
+            break;
+        }
+    }
+    return count;
+}
+
 /* Checks a full cluster whose key "kept" is on all replicas. Puts fail with `status`. */
 static void expect_only_new_data_refused(struct story *s, int status)
 {
@@ -169,6 +224,7 @@ static void expect_only_new_data_refused(struct story *s, int status)
     put_in_doubt(s, "unread");
     assert_int_equal(story_repair(s, NULL), 0);
     story_expect_verified(s);
+    expect_erasure_completes(s, "unknown");
     expect_erasure_completes(s, "kept");
 
     put_in_doubt(s, "unmoved");
@@ -194,7 +250,20 @@ static void full_disks(void **state)
     (void)state;
     struct story *s = begin_with_full_disks();
     assert_int_equal(claim_rewrite(s, "new"), KHO_ENOSPACE);
+    expect_placeholder_fails(s, KHO_ENOSPACE);
+    assert_int_equal(story_call(s, CLIENT_DEL, "unknown", NULL).status, 0);
     expect_only_new_data_refused(s, KHO_ENOSPACE);
+    story_end(s);
+}
+
+/* A hold may use the reserve of every replica, but only for 4 MiB. */
+static void a_small_hold_is_stored(void **state)
+{
+    (void)state;
+    struct story *s = begin_with_full_disks();
+    assert_in_range(fill_hold(s, 20, KHO_ENOSPACE), 7, 8); /* one may be under way */
+    assert_int_equal(story_repair(s, nullptr), 0);
+    story_expect_verified(s);
     story_end(s);
 }
 
@@ -336,6 +405,11 @@ static void full_indexes(void **state)
     }
     assert_int_equal(status, KHO_EFULL);
     assert_int_equal(raw_write(&s->nodes[1], "copied", "1", next_counter(s), true), 0);
+
+    /* A tombstone adds a key too, which only an erasure may do. */
+    expect_placeholder_fails(s, KHO_EFULL);
+    assert_int_equal(story_call(s, CLIENT_DEL, "unknown", NULL).status, KHO_EFULL);
+    assert_int_equal(fill_hold(s, 3, 0), 3);
     expect_only_new_data_refused(s, KHO_EFULL);
     story_end(s);
 }
@@ -422,6 +496,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(full_disks),
+        cmocka_unit_test(a_small_hold_is_stored),
         cmocka_unit_test(replicas_stay_equal),
         cmocka_unit_test(an_exhausted_disk_stops_no_put),
         cmocka_unit_test(an_exhausted_disk_stops_no_rebalance),

@@ -268,8 +268,10 @@ def test_a_hold_without_room_names_the_command_that_deletes_only_its_copy(cluste
     cluster = clusters.of([node])
     cluster.kho("put", "records", "key", "value")
     add = "hold", "add", "case", "records", "key"
-    cluster.kho(*add)
     restart_with_free_space(cluster, node, 490)
+    wait_for("the shard to measure its disk", lambda: (cluster.status()["a"]["stats"] or {}).get("disk_low"))
+    cluster.kho(*add)  # A small hold may use the reserve, until the repairs need the rest.
+    restart_with_free_space(cluster, node, 240)
     wait_for("the shard to measure its disk", lambda: (cluster.status()["a"]["stats"] or {}).get("disk_low"))
     remedy = re.search(r"'kho (hold\s+release[^']*)'", cluster.kho(*add, expect=6).text)
     cluster.kho(*remedy[1].split(), "--yes")

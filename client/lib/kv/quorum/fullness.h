@@ -1,17 +1,21 @@
-/* fullness.h: keeps puts from all replicas of a key while one of them is full (R4).
+/* fullness.h: keeps new data from all replicas of a key while one of them is full (R4).
  *
  * Replicas fill up at different moments. If each merely refused puts, the others would go on
  * storing them. The full one could then neither be repaired, nor take part in a rewrite, so a
  * further failure would make those records unreadable. A replica therefore says with its promise
  * that it is full, and the put then fails without being proposed. Only the puts that are under way
- * at that moment still need the full replica's reserve. */
+ * at that moment still need the full replica's reserve.
+ *
+ * A full disk stops puts and placeholders. A full index stops every write that adds a key, which
+ * includes the delete of an unknown one. Nothing stops an erasure. */
 #ifndef KHO_CLIENT_LIB_KV_QUORUM_FULLNESS_H
 #define KHO_CLIENT_LIB_KV_QUORUM_FULLNESS_H
 
 #include "client/lib/kv/state/proposer.h"
 
-/* Returns true if the key op's ballot is for a put, and a replica was full when it was last heard.
- * The ballot must then collect promises, and should wait for the response of that replica. */
+/* Returns true if the key op's write could be stopped, and a replica was full when it was last
+ * heard. The ballot must then collect promises, and should wait for the response of that replica.
+ */
 bool fullness_is_suspected(const struct key_op *key_op);
 /* Records the enum wire_fullness in a replica's response to a PREPARE. */
 void fullness_note(struct replica_op *replica_op, uint8_t fullness);
