@@ -99,7 +99,7 @@ static int write_page(struct copy_lane *own)
 
     own->used = &own->target;
     audit_pacer_count(&own->job->pacer, copy.count);
-    allowance_spend(&job->track->mirror->allowance, &own->page);
+    allowance_spend(&job->track->mirror->allowance, records, copy.count);
     copy_start(&copy);
     while (!copy_poll(&copy, POLL_MS))
         if (!lane_proceeds(own->lane))

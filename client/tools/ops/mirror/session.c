@@ -389,10 +389,34 @@ static int stream_check(struct mirror *mirror, const struct stream *stream)
     return ops_fail(mirror->error, KHO_ECOLLECTIONGONE, "%s was renamed or replaced", stream->from);
 }
 
+static struct collection_size measure(const struct side *side, const char *name)
+{
+    /* libuv caches the time while its loop is idle, and new timers would count from that. */
+    uv_update_time(&side->remote.connection->loop);
+    return collection_measure(side->remote.connection, name);
+}
+
 int stream_renew_allowance(struct mirror *mirror, const struct stream *stream)
 {
-    return allowance_renew(&mirror->allowance, mirror->source.remote.connection, stream->from,
-                           mirror->target.remote.connection, stream->to, mirror->error);
+    if (!allowance_is_used_up(&mirror->allowance))
+        return 0;
+
+    const struct collection_size size = measure(&mirror->source, stream->from);
+    const struct collection_size copied = measure(&mirror->target, stream->to);
+    const struct growing_copy copy = {
+        .name = stream->to,
+        .whole = size,
+        .rest = {.records = size.records - kho_min(copied.records, size.records),
+                 .bytes = size.bytes - kho_min(copied.bytes, size.bytes)}};
+
+    char shortage[ROOM_TEXT_SIZE];
+    int rc = allowance_renew(&mirror->allowance, mirror->target.remote.connection, &copy, shortage);
+    if (rc != 0)
+        ops_fail(mirror->error, rc,
+                 "the copy has stopped before it fills the target, where %s; or omit this "
+                 "collection from the mirror, and drop %s in the target",
+                 shortage, stream->to);
+    return rc;
 }
 
 int stream_read(struct track *track, struct stream *stream,
@@ -463,7 +487,7 @@ int stream_write(struct mirror *mirror, const struct stream *stream, const struc
         stream->track->claim.state.omitting_id = stream->to_id;
     copy.records = records;
     if (stream->filling)
-        allowance_spend(&mirror->allowance, page);
+        allowance_spend(&mirror->allowance, page->completion.records, page->completion.count);
 
     /* The heartbeat continues during a long write. Its failure cancels the write only if the mirror
      * must end. */

@@ -6,9 +6,9 @@
 #define KHO_CLIENT_TOOLS_OPS_MIRROR_SESSION_H
 
 #include "client/tools/ops/cluster/audit_pacer.h"
+#include "client/tools/ops/copy/allowance.h"
 #include "client/tools/ops/copy/pages.h"
 #include "client/tools/ops/erasure/ledger_view.h"
-#include "client/tools/ops/mirror/allowance.h"
 #include "client/tools/ops/mirror/mirror.h"
 #include "client/tools/ops/mirror/mirror_state.h"
 #include "client/tools/ops/policy/document.h"
@@ -166,7 +166,7 @@ void stream_open(struct track *track, struct stream *stream, const struct kho_co
                  const struct kho_collection_info *to, const struct kho_feed_cursor *cursor);
 /* A closed stream is allowed. */
 void stream_close(struct stream *stream);
-/* Calls allowance_renew() for the stream's collections. */
+/* Calls allowance_renew() for the stream's collections, if the allowance is used up. */
 int stream_renew_allowance(struct mirror *mirror, const struct stream *stream);
 /* Passes the next pages to `handle`, for about a second. Returns 1 at the end of a round, 0 before
  * it or while the target's audit collector is behind, or an error. It closes the stream unless that

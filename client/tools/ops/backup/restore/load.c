@@ -12,13 +12,16 @@
 #include "client/tools/ops/backup/restore/load.h"
 
 #include "client/lib/object/key.h"
+#include "client/tools/ops/backup/restore/restore_room.h"
 #include "client/tools/ops/base/memory.h"
 #include "client/tools/ops/cluster/audit_pacer.h"
 #include "client/tools/ops/cluster/lanes.h"
 #include "client/tools/ops/cluster/topology.h"
+#include "client/tools/ops/copy/allowance.h"
 #include "client/tools/ops/copy/copy.h"
 
 enum { BLOCKS_MIN = 8, BLOCKS_MAX = KHO_BATCH_MAX / POINT_BLOCK_RECORDS, CHECKPOINT_S = 2 };
+enum { WAIT_MS = 10 };
 enum { LOAD_LANE_BYTES = 256 << 20 };
 enum { LANE_WORTHY_BYTES = 4 << 20 }; /* by default, a smaller chain needs no lanes */
 
@@ -37,10 +40,15 @@ struct load {
     struct lanes lanes;
     struct audit_pacer pacer; /* the supervisor polls it */
     _Atomic uint64_t unread;  /* the chain's records that no lane has taken yet */
+    bool shares_room;         /* the lanes must keep to the allowance */
+    struct allowance allowance;
+    atomic_uint blocks_in_flight;
 
     /* Only the supervisor uses these. */
     double checkpoint_s; /* when the next checkpoint is due */
-    struct ops_error journal_error;
+    struct growing_copy growing;
+    double record_bytes; /* the mean size of the chain's records */
+    struct ops_error failure;
 
     /* The lanes' lock guards these, and the item's results. */
     struct catalog_file file;                     /* `entry` is NULL unless it is open */
@@ -138,6 +146,7 @@ static int slot_finish(struct loader *loader)
     while ((rc = copy_wait(&slot->copy)) != 0 && lane_proceeds(loader->lane) &&
            copy_retry(rc, &failures))
         copy_start(&slot->copy);
+    loader->load->blocks_in_flight--;
     loader->bytes -= slot->block.raw.len;
     point_block_fini(&slot->block);
     slot->block.raw = (struct point_buffer){0};
@@ -163,20 +172,26 @@ static int slots_finish(struct loader *loader, bool all, struct ops_error *error
                               loader->load->item->chain.point.collection, ops_strerror(rc));
 }
 
-static bool must_wait(const struct load *load)
+static bool awaits_room(const struct load *load)
 {
-    return load->unread > 0 && !audit_pacer_allows(&load->pacer);
+    return load->unread > 0 && load->shares_room && allowance_is_used_up(&load->allowance);
 }
 
-/* Waits while the audit collector is behind, unless no record remains. A block could not be written
- * after a long wait, so those in flight end first, and the next one is read only afterwards. */
-static int await_collector(struct loader *loader, struct ops_error *error)
+static bool must_wait(const struct load *load)
+{
+    return awaits_room(load) || (load->unread > 0 && !audit_pacer_allows(&load->pacer));
+}
+
+/* Waits while the audit collector is behind, or until the supervisor has checked the room, unless
+ * no record remains. A block could not be written after a long wait, so those in flight end first,
+ * and the next one is read only afterwards. */
+static int await_turn(struct loader *loader, struct ops_error *error)
 {
     int rc = 0;
     while (rc == 0 && must_wait(loader->load)) {
         rc = slots_finish(loader, true, error);
         if (rc == 0 && must_wait(loader->load))
-            uv_sleep(AUDIT_PACER_POLL_MS);
+            uv_sleep(awaits_room(loader->load) ? WAIT_MS : AUDIT_PACER_POLL_MS);
     }
     return rc;
 }
@@ -203,6 +218,8 @@ static void slot_start(struct loader *loader, struct slot *slot)
                                .records = slot->block.records,
                                .count = slot->block.count,
                                .read_s = slot->copy.read_s};
+    loader->load->blocks_in_flight++;
+    allowance_spend(&loader->load->allowance, slot->block.records, slot->block.count);
     copy_start(&slot->copy);
     audit_pacer_count(&loader->load->pacer, slot->block.count);
     loader->sent++;
@@ -217,7 +234,7 @@ static int copy_blocks(struct loader *loader, struct ops_error *error)
         struct slot *slot = &loader->slots[loader->sent % BLOCKS_MAX];
         int rc = slots_finish(loader, false, error);
         if (rc == 0)
-            rc = await_collector(loader, error);
+            rc = await_turn(loader, error);
         if (rc != 0 || (rc = slot_take(loader, slot, error)) <= 0)
             return rc != 0 ? rc : slots_finish(loader, true, error);
         loader->progress.done += slot->block.count;
@@ -278,13 +295,33 @@ static int lane_work(struct lane *lane, void *arg, struct ops_error *error)
 
 /* --- The supervisor --------------------------------------------------------------------------- */
 
+/* Renews the allowance if the lanes wait for that, and the nodes have counted all their blocks. */
+static int renew_allowance(struct load *load, struct ops_error *error)
+{
+    if (!awaits_room(load) || load->blocks_in_flight > 0)
+        return 0;
+
+    char shortage[ROOM_TEXT_SIZE];
+    load->growing.rest.records = load->unread;
+    load->growing.rest.bytes = (uint64_t)((double)load->unread * load->record_bytes);
+    int rc =
+        allowance_renew(&load->allowance, load->plan->remote.connection, &load->growing, shortage);
+    if (rc != 0)
+        ops_fail(error, rc,
+                 "%s was not restored, because it would fill a node: %s; or restore it into "
+                 "another cluster",
+                 load->item->name, shortage);
+    return rc;
+}
+
 /* Stores a checkpoint in the journal if one is due. Returns false to stop the lanes, if the restore
- * was cancelled or the journal cannot be written. */
+ * was cancelled, the nodes lack room, or the journal cannot be written. */
 static bool proceed_cb(void *arg)
 {
     struct load *load = arg;
     const struct restore_position copied = load->item->copied;
-    if (load->journal_error.status != 0 || !load->plan->options->proceed())
+    if (load->failure.status != 0 || !load->plan->options->proceed() ||
+        renew_allowance(load, &load->failure) != 0)
         return false;
 
     (void)audit_pacer_poll(&load->pacer, load->plan->remote.connection,
@@ -304,7 +341,7 @@ static bool proceed_cb(void *arg)
      * position, and a new copy has no position until its first checkpoint. */
     if (!precedes(copied.point != NULL ? copied : load->start, written))
         return true;
-    int rc = restore_journal_write(load->plan, load->item, written, &load->journal_error);
+    int rc = restore_journal_write(load->plan, load->item, written, &load->failure);
     load->checkpoint_s = copy_now_s() + CHECKPOINT_S;
     return rc == 0;
 }
@@ -322,10 +359,16 @@ static int run_lanes(struct load *load, struct ops_error *error)
             return rc;
         size += point.size;
 
+        /* The points repeat an unknown share of their keys, so only the largest one is certain. */
+        load->growing.whole.records = kho_max(load->growing.whole.records, point.records);
+        load->growing.whole.bytes = kho_max(load->growing.whole.bytes, point.size);
+
         /* The points that an earlier restore has finished are not read again, and count as done. */
         progress.done += entry < load->start.point ? point.records : 0;
         load->unread += entry < load->start.point ? 0 : point.records;
     }
+
+    load->record_bytes = (double)size / (double)kho_max(chain->records, 1);
 
     /* If the user has chosen a number of lanes, that applies even to a small chain. */
     bool divided = connection->target.lanes != 0 || size >= LANE_WORTHY_BYTES;
@@ -339,11 +382,17 @@ static int run_lanes(struct load *load, struct ops_error *error)
     audit_pacer_init(&load->pacer, audit_pace_of(&load->item->settings));
     int rc = lanes_run(&load->lanes, error);
 
-    /* proceed_cb() can only cancel, so a failure of the journal is reported here. */
-    if (rc != KHO_ECANCELED || load->journal_error.status == 0)
+    /* proceed_cb() can only cancel, so its failure is reported here. */
+    if (rc != KHO_ECANCELED || load->failure.status == 0)
         return rc;
-    *error = load->journal_error;
+    *error = load->failure;
     return error->status;
+}
+
+static bool is_trial(const struct restore_options *options)
+{
+    return options->collection != NULL && !options->take_over &&
+           strcmp(options->name, options->collection) != 0;
 }
 
 int load_chain(struct restore_plan *plan, struct restore_item *item, struct ops_error *error)
@@ -354,6 +403,8 @@ int load_chain(struct restore_plan *plan, struct restore_item *item, struct ops_
                         .start = {.point = chain->first},
                         .blocks_wanted = topology_bulk_records(plan->remote.connection->client) /
                                          POINT_BLOCK_RECORDS,
+                        .shares_room = restore_room_is_shared(plan),
+                        .growing = {.name = item->filled, .is_trial = is_trial(plan->options)},
                         .checkpoint_s = copy_now_s() + CHECKPOINT_S};
     int rc = 0;
     KHO_ASSERT(item->action == RESTORE_COPY && item->settings.id != 0);

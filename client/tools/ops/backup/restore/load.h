@@ -6,7 +6,8 @@
 
 /* Fills the item's collection, without the records that its ledger suppresses, and sets its
  * results. It continues after item->copied, and keeps the journal once it has run for a while.
- * Returns 0, KHO_ECANCELED, or an error of the catalog or the cluster. */
+ * Returns 0, KHO_ECANCELED, or an error of the catalog or the cluster. In a cluster that is in use,
+ * it stops with KHO_EFULL or KHO_ENOSPACE before it fills a node. */
 int load_chain(struct restore_plan *plan, struct restore_item *item, struct ops_error *error);
 
 #endif

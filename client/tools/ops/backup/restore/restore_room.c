@@ -61,8 +61,9 @@ static void estimate(const struct restore_plan *plan, const struct restore_item 
     load_add(most, replicas, all, present);
 }
 
-static bool is_in_use(const struct kho_policy *target)
+bool restore_room_is_shared(const struct restore_plan *plan)
 {
+    const struct kho_policy *target = &plan->inventory.heads[0].policy;
     for (size_t i = 0; i < target->collection_count; i++)
         if (collection_in_use(&target->collections[i]) &&
             !collection_is_reserved(target->collections[i].name))
@@ -86,7 +87,7 @@ int restore_room_check(const struct restore_plan *plan, struct ops_error *error)
     /* The sizes are estimates. The restore is refused only if even the smaller one does not fit,
      * and full nodes would harm collections that are in use. */
     int rc = room_check_load(connection, &least, false, shortage);
-    if (rc != 0 && is_in_use(&plan->inventory.heads[0].policy))
+    if (rc != 0 && restore_room_is_shared(plan))
         return ops_fail(error, rc, "nothing was restored, because %s", shortage);
     ops_warn(plan->options->observer, "warning: the restore %s %s",
              rc != 0 ? "will probably fail, because" : "may not fit; in the worst case,", shortage);

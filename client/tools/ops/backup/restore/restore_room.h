@@ -8,5 +8,7 @@
  * in use. It only warns if they may still fit, or if the cluster has no collection in use. An
  * estimate must not prevent the recovery of a lost cluster. */
 int restore_room_check(const struct restore_plan *plan, struct ops_error *error);
+/* Returns true if the cluster has a collection in use, whose puts full nodes would stop. */
+bool restore_room_is_shared(const struct restore_plan *plan);
 
 #endif
