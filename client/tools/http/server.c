@@ -7,6 +7,8 @@
 
 #include <stdlib.h>
 
+#include "client/tools/http/case_ids.h"
+
 enum {
     CONNECTIONS_PER_HOST_MAX = 32, /* not applied on loopback, where clients share one address */
     CONNECTION_BYTES_MAX = 32 << 10,
@@ -77,6 +79,8 @@ static enum MHD_Result on_request(void *arg, struct MHD_Connection *connection, 
     unsigned status = write_response(arg, connection, path, method, out, &type);
     bool written = ferror(out) == 0;
     written &= fclose(out) == 0;
+    if (written)
+        len = case_ids_remove(body, len);
 
     struct MHD_Response *response =
         written ? MHD_create_response_from_buffer(len, body, MHD_RESPMEM_MUST_FREE) : NULL;

@@ -1,4 +1,5 @@
-/* server.h: serves read-only documents over HTTP or HTTPS, on a thread of its own. */
+/* server.h: serves read-only documents over HTTP or HTTPS, on a thread of its own. They need no
+ * password, so the server removes the ids of legal cases from them (case_ids.h). */
 #ifndef KHO_CLIENT_TOOLS_HTTP_SERVER_H
 #define KHO_CLIENT_TOOLS_HTTP_SERVER_H
 
