@@ -405,6 +405,12 @@ static json_t *finding_json(const struct finding *finding, const char *message)
     add(json, "key", text(finding->protection != NULL ? finding->protection->key : NULL));
     add(json, "advice", text(finding->advice.code));
     add(json, "command", text(finding->advice.command));
+
+    const struct advice *last = &finding->last_resort;
+    add(json, "last_resort",
+        last->code == NULL ? json_null()
+                           : json_pack("{s:s, s:o, s:o}", "advice", last->code, "message",
+                                       text(last->text), "command", text(last->command)));
     return json;
 }
 
@@ -460,7 +466,7 @@ static json_t *listed_json(const struct finding *finding)
 static json_t *next_json(const struct finding *next)
 {
     json_t *json = finding_json(next, next->advice.text);
-    ADD_TIME(json, &next->advice, seconds);
+    ADD_TIME(json, next, seconds);
     return json;
 }
 

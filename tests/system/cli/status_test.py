@@ -37,7 +37,8 @@ def problems(report):
 
 
 def follow(members, report):
-    members.kho(*report["next"]["command"].split()[1:], within=120)
+    step = report["next"]["last_resort"] or report["next"]
+    members.kho(*step["command"].split()[1:], within=120)
 
 
 def wait_healthy(members):
@@ -205,8 +206,11 @@ def test_failures_are_explained_and_the_suggested_commands_repair_them(clusters)
     for sentence in ("DEGRADED All records are readable and writable. Node hn2 has been down since ",
                      "50 % of the records have 2 of 3 working copies.",
                      "One more failure in zone danang or hcm would make some records unavailable.",
-                     "Next: Start node hn2.", "kho node replace hn2 hn2 " + hn2.address):
+                     "Next: Start node hn2 on its machine. If that fails, see 'kho status --details'. "
+                     "systemctl start kho-node@hn2"):
         assert sentence in text, "'%s' is missing: %s" % (sentence, text)
+    assert "kho node replace" not in text, "the step that cannot be undone is among the details"
+    assert "kho node replace hn2 hn2 " + hn2.address in members.kho("status", *PATIENT, "--details", expect=8).text
 
     say("a second node dies")
     hcm1.kill()

@@ -187,9 +187,9 @@ def test_status_page_and_alerts_show_every_dead_job(clusters, cluster):
             job(cluster, "mirror", "records", "--to", spare.cluster, *confined(cluster)), job(cluster, "repair"),
             job(cluster, "audit", path("audit"), "--verify-every", "1d", "--certs", issue("auditor", "main")),
             job(cluster, "receipts", path("receipts"))]
-    lapses = ["backup_lapsed backup/records", "mirror_lapsed mirror/records", "audit_lapsed audit/main",
-              "archive_lapsed archive/main", "ledgers_lapsed job/ledgers", "check_lapsed job/check",
-              "repair_lapsed job/repair", "receipts_lapsed job/receipts"]
+    lapses = ["repair_lapsed job/repair", "backup_lapsed backup/records", "mirror_lapsed mirror/records",
+              "audit_lapsed audit/main", "archive_lapsed archive/main", "ledgers_lapsed job/ledgers",
+              "check_lapsed job/check", "receipts_lapsed job/receipts"]
     for lapse in lapses:
         await_report(cluster, lapse.split()[1])
     await_problems(cluster)
@@ -221,7 +221,7 @@ def test_jobs_that_never_ran_lapse_after_the_setup(cluster):
     cluster.kho("auditor", "add", "main")
     cluster.kho("collection", "create", "sessions", "--retention", "30d")
     assert findings(snapshot(cluster)) == [], "the admin is still setting the cluster up"
-    assert findings(status_later(cluster, 8)) == ["audit_lapsed audit/main", "repair_lapsed job/repair"]
+    assert findings(status_later(cluster, 8)) == ["repair_lapsed job/repair", "audit_lapsed audit/main"]
 
 
 def test_collection_that_the_mirror_leaves_out_gets_a_warning(clusters, cluster):

@@ -181,7 +181,7 @@ def test_status_starts_a_local_node_and_repairs_what_it_has_missed(clusters):
 @pytest.mark.slow
 def test_status_replaces_a_lost_node_and_forgets_its_disk(members, nodes):
     nodes["c"].kill()
-    command = snapshot(members)["next"]["command"]
+    command = snapshot(members)["next"]["last_resort"]["command"]
     wipe(nodes["c"])
     run(KHO, *shlex.split(command)[1:])
     check_restored(members, "c")

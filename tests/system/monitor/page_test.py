@@ -27,6 +27,7 @@ FILES = {"": ("index.html", "text/html"), "page.css": ("page.css", "text/css"),
 PREFIX = "/behind/a/proxy/"  # only relative URLs work here
 NOW, GIB = int(time.time() * 1000), 1 << 30
 FIVE = {"hn1": "hanoi", "hn2": "hanoi", "dn1": "danang", "dn2": "danang", "hcm1": "hcm"}
+START = "systemctl start kho-node@hn2"
 REPLACE = "kho node replace hn2 hn2 HOST:PORT"
 MANY = {"n%02d" % i: ("hanoi", "danang", "hcm")[i % 3] for i in range(48)}
 
@@ -123,6 +124,9 @@ def troubled(code, indexes=(1,), command=None, zones=None):
                                     "message": "An event."})
     snapshot["next"] = dict(snapshot["problems"][0], message="A remedy.", command=command,
                             advice=ADVICE.get(code, code), seconds=720 if down else None)
+    if command == REPLACE:
+        snapshot["next"].update(command=START, last_resort={
+            "advice": "replace_lost", "message": "Only if its data is permanently lost, replace it.", "command": REPLACE})
     snapshot["availability"].update(
         partitions_short=2048 + lost, copies_min=1 if lost else 2, node_failures_tolerated=0,
         partitions_unreadable=lost, partitions_unwritable=lost, partitions_unavailable=lost,
@@ -337,6 +341,23 @@ def test_page_shows_a_lapse_with_its_remedy(browser, server):
     expect(browser, "body", "DEGRADED", lapse["message"], "A remedy.")
     show(browser, server, status, "?lang=vi")
     expect(browser, "body", "backup/people đã thất bại", "kho waiver add backup/people")
+
+
+def test_page_offers_the_harmless_step_first(browser, server):
+    for language in "en", "vi":
+        show(browser, server, troubled("node_down", command=REPLACE), "?lang=" + language)
+        assert browser.evaluate('[...document.querySelectorAll("#next code")].map(one => one.textContent)') == [START, REPLACE]
+
+
+@pytest.mark.parametrize("lapsed, signs", [("permits", 0), ("people", 1)])
+def test_a_backup_has_a_warning_sign_only_for_its_own_lapse(browser, server, lapsed, signs):
+    status = healthy()
+    status["snapshot"]["jobs"]["backups"] = [{"collection": "people", "age_seconds": 25}]
+    status["snapshot"].update(health="degraded", problems=[
+        {"code": "backup_lapsed", "key": "backup/" + lapsed, "lapse": True, "message": "A backup has lapsed."}])
+    show(browser, server, status, "?lang=en")
+    expect(browser, "#jobs", "25 s")
+    assert browser.evaluate('document.querySelectorAll("#jobs .warn").length') == signs
 
 
 @pytest.mark.parametrize("role, name, phrases", [("service", "portal", ("service portal", "dịch vụ portal")),

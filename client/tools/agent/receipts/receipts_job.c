@@ -153,6 +153,7 @@ static int run(struct job *job, struct ops_error *error)
             worked_ms = record.started_at_ms;
         record.started_at_ms = worked_ms;
         record.rotation_ms = rotation_duration_ms(&rotation, total);
+        record.certificate = job_certificate_read(target_certs(&connection->target));
         char *text = run_record_encode(&record);
         int reported = reserved_store(connection, HEALTH_KEY_RECEIPTS, text);
         free(text);

@@ -7,8 +7,9 @@ json_t *zone_warning_json(struct topology_warning warning)
 {
     if (warning.code == NULL)
         return abort_if_null(json_array());
-    return abort_if_null(json_pack("[{s:s, s:s, s:s}]", "code", warning.code, "node",
-                                   warning.node.name, "message", warning.message));
+    return abort_if_null(json_pack("[{s:s, s:s?, s:s}]", "code", warning.code, "node",
+                                   warning.node.name[0] != '\0' ? warning.node.name : NULL,
+                                   "message", warning.message));
 }
 
 void zone_warning_report(struct topology_warning warning)

@@ -191,19 +191,34 @@ static void print_tolerance(const struct snapshot *snapshot)
                plural(nodes), zones, plural(zones));
 }
 
-static void print_advice(const char *label, const struct finding *next)
+static void print_step(const char *label, const struct advice *advice, const char *note,
+                       uint64_t seconds)
 {
     struct small_text time;
-    print_wrapped(stdout, 0, strlen("Next: "), "%s: %s", label, next->advice.text);
-    if (next->advice.command == NULL)
+    print_wrapped(stdout, 0, strlen("Next: "), "%s: %s%s", label, advice->text, note);
+    if (advice->command == NULL)
         return;
-    printf("      %s", next->advice.command);
+    printf("      %s", advice->command);
     /* The estimate is a shell comment, so that the whole line can be copied. */
-    if (next->advice.seconds >= 120)
-        printf("  # about %s min", human_count(next->advice.seconds / 60, &time));
-    else if (next->advice.seconds > 0)
-        printf("  # about %s s", human_count(next->advice.seconds, &time));
+    if (seconds >= 120)
+        printf("  # about %s min", human_count(seconds / 60, &time));
+    else if (seconds > 0)
+        printf("  # about %s s", human_count(seconds, &time));
     putchar('\n');
+}
+
+/* A last resort is among the details, so that the summary fits one screen. */
+static void print_advice(const char *label, const struct finding *next, bool details)
+{
+    if (next->last_resort.code == NULL) {
+        print_step(label, &next->advice, "", next->seconds);
+        return;
+    }
+
+    print_step(label, &next->advice, details ? "" : " If that fails, see 'kho status --details'.",
+               0);
+    if (details)
+        print_step("Else", &next->last_resort, "", next->seconds);
 }
 
 static void print_summary(const struct snapshot *snapshot, bool details)
@@ -215,7 +230,7 @@ static void print_summary(const struct snapshot *snapshot, bool details)
     LIST_EACH (warning, snapshot->warnings)
         print_wrapped(stdout, 0, 2, "Warning: %s", warning->message);
     if (snapshot->next != NULL)
-        print_advice("Next", snapshot->next);
+        print_advice("Next", snapshot->next, details);
 
     /* The next step may well cure the nodes' other problems, but never another lapse. All alarms
      * have the same remedy. */
@@ -223,7 +238,7 @@ static void print_summary(const struct snapshot *snapshot, bool details)
     LIST_EACH (problem, snapshot->problems) {
         bool is_alarm = problem->subject == SUBJECT_ALARM;
         if (details && problem->lapse && problem != snapshot->next && !(is_alarm && alarms_advised))
-            print_advice("Then", problem);
+            print_advice("Then", problem, details);
         alarms_advised |= is_alarm;
     }
 }

@@ -13,6 +13,7 @@
 
 #include "client/tools/ops/base/escape.h"
 #include "client/tools/ops/base/memory.h"
+#include "client/tools/ops/base/text.h"
 
 bool topology_map(struct kho *client, struct kho_map *ret_map)
 {
@@ -178,23 +179,53 @@ void topology_warn_loopback_names(const char *entered, const char *all,
     }
 }
 
+static bool accepts_replicas(const struct kho_map_node *node)
+{
+    return node->state == KHO_STATE_UP || node->state == KHO_STATE_JOINING;
+}
+
+static bool share_zone(const struct kho_map_node *a, const struct kho_map_node *b)
+{
+    return a->zone[0] != '\0' && strcmp(a->zone, b->zone) == 0;
+}
+
+static bool share_machine(const struct kho_map_node *a, const struct kho_map_node *b)
+{
+    return a->machine != 0 && a->machine == b->machine;
+}
+
+/* Returns the number of zones or machines that have a node which accepts replicas. */
+static unsigned count_domains(const struct kho_map_node *nodes, uint32_t count,
+                              typeof(share_zone) *share)
+{
+    unsigned domains = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        bool is_first = accepts_replicas(&nodes[i]);
+        for (uint32_t k = 0; k < i && is_first; k++)
+            is_first = !accepts_replicas(&nodes[k]) || !share(&nodes[i], &nodes[k]);
+        domains += is_first;
+    }
+    return domains;
+}
+
+/* Returns the map's nodes, for the caller to free. */
+static struct kho_map_node *copy_nodes(const struct kho_map *map)
+{
+    struct kho_map_node *nodes = abort_if_null(calloc(map->node_count, sizeof *nodes));
+    for (uint32_t i = 0; i < map->node_count; i++)
+        kho_map_node(map, i, &nodes[i]);
+    return nodes;
+}
+
 unsigned topology_zone_count(struct kho *client)
 {
     struct kho_map map;
-    struct kho_map_node node, other;
-    uint32_t count = topology_map(client, &map) ? map.node_count : 0;
-    unsigned zones = 0;
-    for (uint32_t i = 0; i < count; i++) {
-        kho_map_node(&map, i, &node);
-        bool first_in_zone = node.state == KHO_STATE_UP || node.state == KHO_STATE_JOINING;
-        for (uint32_t k = 0; k < i && first_in_zone; k++) {
-            kho_map_node(&map, k, &other);
-            bool accepts_replicas = other.state == KHO_STATE_UP || other.state == KHO_STATE_JOINING;
-            first_in_zone =
-                !accepts_replicas || node.zone[0] == '\0' || strcmp(other.zone, node.zone) != 0;
-        }
-        zones += first_in_zone;
-    }
+    if (!topology_map(client, &map))
+        return 0;
+
+    struct kho_map_node *nodes = copy_nodes(&map);
+    unsigned zones = count_domains(nodes, map.node_count, share_zone);
+    free(nodes);
     return zones;
 }
 
@@ -373,13 +404,43 @@ static struct topology_warning overload_warning(const struct kho_map_node *nodes
     return warning;
 }
 
+/* Returns a warning if a change of `map` to these nodes and replicas worsens a lack of zones or of
+ * machines. */
+static struct topology_warning sharing_warning(const struct kho_map *map,
+                                               const struct kho_map_node *nodes, uint32_t count,
+                                               unsigned replicas)
+{
+    static const struct {
+        const char *code, *word;
+        typeof(share_zone) *share;
+    } kinds[] = {{"zones_shared", "zone", share_zone},
+                 {"machine_shared", "machine", share_machine}};
+    struct kho_map_node *present = copy_nodes(map);
+    struct topology_warning warning = {.code = NULL};
+
+    for (size_t i = 0; i < KHO_COUNT_OF(kinds) && warning.code == NULL; i++) {
+        const unsigned before = count_domains(present, map->node_count, kinds[i].share);
+        const unsigned after = count_domains(nodes, count, kinds[i].share);
+
+        /* A cluster in a single zone or on a single machine has nothing to lose. */
+        if (before == 1 || after >= replicas || (after >= before && replicas <= map->replicas))
+            continue;
+        warning.code = kinds[i].code;
+        snprintf(warning.message, sizeof warning.message,
+                 "The nodes would have %u %s%s for %u replicas, so replicas would share a %s, and "
+                 "fail together. First add a node in another %s.",
+                 after, kinds[i].word, plural(after), replicas, kinds[i].word, kinds[i].word);
+    }
+
+    free(present);
+    return warning;
+}
+
 struct topology_warning topology_check_map(const struct kho_map *map,
                                            const struct kho_node_change *change)
 {
     uint32_t count = map->node_count;
-    struct kho_map_node *nodes = abort_if_null(calloc(count, sizeof *nodes));
-    for (uint32_t i = 0; i < count; i++)
-        kho_map_node(map, i, &nodes[i]);
+    struct kho_map_node *nodes = copy_nodes(map);
 
     unsigned replicas = change != NULL && change->replicas != 0 ? change->replicas : map->replicas;
     for (; change != NULL; change = change->next) {
@@ -387,7 +448,9 @@ struct topology_warning topology_check_map(const struct kho_map *map,
         count = predict_change(nodes, count, change);
     }
 
-    struct topology_warning warning = overload_warning(nodes, count, replicas);
+    struct topology_warning warning = sharing_warning(map, nodes, count, replicas);
+    if (warning.code == NULL)
+        warning = overload_warning(nodes, count, replicas);
     free(nodes);
     return warning;
 }

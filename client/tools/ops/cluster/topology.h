@@ -59,7 +59,8 @@ struct topology_warning {
 
 /* Returns the warning "zones_unequal" if, after rebalancing, unequal zones would give a node much
  * more data than its share by weight. If `change` is not NULL, the check assumes that this change
- * has been applied. */
+ * has been applied. If the change leaves too few zones or machines for the replicas, the warning is
+ * "zones_shared" or "machine_shared" instead, and names no node. */
 struct topology_warning topology_check_map(const struct kho_map *map,
                                            const struct kho_node_change *change);
 /* Like topology_check_map(), for the client's map. */

@@ -123,11 +123,10 @@ struct finding *finding_add(struct snapshot *snapshot, enum finding_code code,
     return finding;
 }
 
-void finding_advise(const struct snapshot *snapshot, struct finding *finding, enum remedy_code code,
-                    const struct fact *facts)
+static struct advice advice_of(const struct snapshot *snapshot, const struct finding *finding,
+                               enum remedy_code code, const struct fact *facts)
 {
     const struct remedy *remedy = &finding_remedies[code];
-    KHO_ASSERT(finding->advice.code == NULL);
 
     /* The remedy must be one that the table lists for this finding. REMEDY_NONE ends that list. */
     for (const enum remedy_code *listed = finding->kind->remedies; *listed != code; listed++)
@@ -155,9 +154,21 @@ void finding_advise(const struct snapshot *snapshot, struct finding *finding, en
         free(start);
     }
 
-    finding->advice.code = remedy->code;
-    finding->advice.text = text;
-    finding->advice.command = command;
+    return (struct advice){remedy->code, text, command};
+}
+
+void finding_advise(const struct snapshot *snapshot, struct finding *finding, enum remedy_code code,
+                    const struct fact *facts)
+{
+    KHO_ASSERT(finding->advice.code == NULL);
+    finding->advice = advice_of(snapshot, finding, code, facts);
+}
+
+void finding_set_last_resort(const struct snapshot *snapshot, struct finding *finding,
+                             enum remedy_code code, const struct fact *facts)
+{
+    KHO_ASSERT(finding->advice.code != NULL && finding->last_resort.code == NULL);
+    finding->last_resort = advice_of(snapshot, finding, code, facts);
 }
 
 void finding_reader_fini(struct finding_reader *reader)
@@ -173,4 +184,6 @@ void finding_fini(struct finding *finding)
     free(finding->message);
     free(finding->advice.text);
     free(finding->advice.command);
+    free(finding->last_resort.text);
+    free(finding->last_resort.command);
 }

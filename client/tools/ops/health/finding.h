@@ -25,6 +25,12 @@ struct fact {
 };
 #define FACTS(...) ((const struct fact[]){__VA_ARGS__, {NULL, NULL}})
 
+struct advice {
+    const char *code; /* selects the translation on the status page; NULL without advice */
+    char *text;
+    char *command; /* may be NULL */
+};
+
 /* A finding owns its message, and the text and command of its advice. Its other pointers are static
  * or point into its snapshot. */
 struct finding {
@@ -56,12 +62,9 @@ struct finding {
         const struct snapshot_overload *overload;
     };
     size_t others; /* how many more nodes or certificates have the same warning */
-    struct {
-        const char *code; /* selects the translation on the status page; NULL without advice */
-        char *text;
-        char *command;    /* may be NULL */
-        uint64_t seconds; /* how long the advised step takes, or 0 if that is unknown */
-    } advice;
+    struct advice advice;
+    struct advice last_resort; /* a step that cannot be undone, for the case that `advice` fails */
+    uint64_t seconds;          /* how long the last of these steps takes, or 0 if that is unknown */
 };
 
 /* Adds a problem or a warning, and lowers the verdict, as the code's severity says. A lapse stays
@@ -72,6 +75,9 @@ struct finding *finding_add(struct snapshot *snapshot, enum finding_code code,
 /* Sets the advice, once, to one of the remedies in the finding's row. `facts` may be NULL. */
 void finding_advise(const struct snapshot *snapshot, struct finding *finding, enum remedy_code code,
                     const struct fact *facts);
+/* The same for the last resort. */
+void finding_set_last_resort(const struct snapshot *snapshot, struct finding *finding,
+                             enum remedy_code code, const struct fact *facts);
 void finding_fini(struct finding *finding);
 
 #endif

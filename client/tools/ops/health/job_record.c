@@ -10,6 +10,7 @@
 #include <internal/base/base.h>
 #include <internal/base/clock.h>
 #include <internal/base/family.h>
+#include <internal/security/credentials.h>
 
 #include "client/tools/ops/base/directory.h"
 #include "client/tools/ops/base/error.h"
@@ -220,20 +221,67 @@ static json_t *alarms_encode(const struct alarm_report *report)
     return list;
 }
 
+struct job_certificate job_certificate_read(const char *certs)
+{
+    char problem[CREDENTIALS_ERROR_SIZE];
+    struct principal own;
+    if (certs == NULL || credentials_read_principal(certs, &own, problem) != 0)
+        return (struct job_certificate){};
+
+    struct job_certificate certificate = {.role = (enum kho_role)own.role,
+                                          .begins_at_ms = own.not_before_s * 1000,
+                                          .ends_at_ms = own.not_after_s * 1000};
+    memcpy(certificate.name, own.name, sizeof certificate.name);
+    return certificate;
+}
+
+/* Returns NULL for a certificate that is zero. */
+static json_t *certificate_encode(const struct job_certificate *certificate)
+{
+    if (certificate->ends_at_ms == 0)
+        return NULL;
+    return json_pack("{s:s, s:s, s:I, s:I}", "role", kho_role_name(certificate->role), "name",
+                     certificate->name, "begins_at_ms", (json_int_t)certificate->begins_at_ms,
+                     "ends_at_ms", (json_int_t)certificate->ends_at_ms);
+}
+
+/* The role and the name become part of an advised command, so they must be valid. */
+static struct job_certificate certificate_decode(json_t *json)
+{
+    static const enum kho_role roles[] = {KHO_ROLE_SERVICE, KHO_ROLE_ADMIN, KHO_ROLE_AUDITOR};
+    struct job_certificate certificate = {};
+    const char *role, *name;
+    json_int_t begins_ms, ends_ms;
+    if (json_unpack(json, "{s:s, s:s, s:I, s:I}", "role", &role, "name", &name, "begins_at_ms",
+                    &begins_ms, "ends_at_ms", &ends_ms) != 0 ||
+        !kho_principal_name_valid(name) || begins_ms < 0 || ends_ms < begins_ms)
+        return certificate;
+
+    for (size_t i = 0; i < KHO_COUNT_OF(roles); i++) {
+        if (strcmp(role, kho_role_name(roles[i])) != 0)
+            continue;
+        certificate =
+            (struct job_certificate){roles[i], "", (uint64_t)begins_ms, (uint64_t)ends_ms};
+        snprintf(certificate.name, sizeof certificate.name, "%s", name);
+    }
+    return certificate;
+}
+
 char *run_record_encode(const struct run_record *record)
 {
     json_t *position = record->position != 0 ? json_integer((json_int_t)record->position) : NULL;
     json_t *running =
         record->running_at_ms != 0 ? json_integer((json_int_t)record->running_at_ms) : NULL;
-    return encode(json_pack("{s:s, s:s, s:I, s:I, s:I, s:I, s:s*, s:o*, s:o*, s:o*, s:o*}", "code",
-                            printable(record->code), "target", printable(record->target),
+    return encode(json_pack("{s:s, s:s, s:I, s:I, s:I, s:I, s:s*, s:o*, s:o*, s:o*, s:o*, s:o*}",
+                            "code", printable(record->code), "target", printable(record->target),
                             "rotation_ms", (json_int_t)record->rotation_ms, "volume_percent",
                             (json_int_t)record->volume_percent, "offsite_at_ms",
                             (json_int_t)record->offsite_at_ms, "offsite_due_ms",
                             (json_int_t)record->offsite_due_ms, "subject",
                             record->subject[0] != '\0' ? printable(record->subject) : NULL,
                             "alarms", alarms_encode(record->alarms), "position", position,
-                            "running_at_ms", running, "dataset", dataset_encode(record->dataset)),
+                            "running_at_ms", running, "dataset", dataset_encode(record->dataset),
+                            "certificate", certificate_encode(&record->certificate)),
                   run_numbers, record);
 }
 
@@ -261,6 +309,7 @@ bool run_record_decode(const void *bytes, size_t len, struct run_record *ret_rec
     ret_record->dataset = dataset_decode(json);
     if (!decode_numbers(json, offsite_numbers, ret_record))
         ret_record->offsite_at_ms = ret_record->offsite_due_ms = 0;
+    ret_record->certificate = certificate_decode(json_object_get(json, "certificate"));
     ret_record->alarms = NULL;
 
     json_decref(json);

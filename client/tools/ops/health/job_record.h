@@ -8,6 +8,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include <internal/api/security.h>
+
 #include "client/tools/ops/base/text.h"
 
 /* The repair job and the mirror renew their records at least every HEALTH_JOB_REFRESH_MS, even
@@ -52,6 +54,15 @@ struct repair_record {
     bool changes_fail;        /* its regular changes of the map keep failing */
 };
 
+/* The certificate with which a job runs. It is zero if the job has none, or has not reported it. */
+struct job_certificate {
+    enum kho_role role;
+    char name[KHO_PRINCIPAL_NAME_MAX + 1];
+    uint64_t begins_at_ms, ends_at_ms;
+};
+/* Reads the certificate in the directory `certs`. The result is zero if that is NULL or fails. */
+struct job_certificate job_certificate_read(const char *certs);
+
 /* The latest successful run of a job, such as a collection's backup, and any failure since. */
 struct run_record {
     uint64_t point;             /* the backup's point, or the number of flaws in an audit archive */
@@ -71,6 +82,8 @@ struct run_record {
     uint64_t offsite_at_ms, offsite_due_ms;
     /* When a collection's first backup last said that it is running or about to, or 0. */
     uint64_t running_at_ms;
+    /* Only a report that the job renews in each of its runs has this. */
+    struct job_certificate certificate;
     /* NULL, or the borrowed alarms of a target. Only run_record_decode_alarms() reads them. */
     const struct alarm_report *alarms;
 };

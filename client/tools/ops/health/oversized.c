@@ -50,11 +50,10 @@ find_cause(const struct snapshot *snapshot, const struct snapshot_node *node, bo
     return NULL;
 }
 
-void oversized_advise(const struct snapshot *snapshot, struct finding *finding, bool of_memory)
+bool oversized_is_cause(const struct snapshot *snapshot, const struct snapshot_node *node,
+                        bool of_memory)
 {
-    enum remedy_code usual = of_memory ? REMEDY_memory_full : REMEDY_disk_low;
-    bool is_cause = find_cause(snapshot, finding->node, of_memory) != NULL;
-    finding_advise(snapshot, finding, is_cause ? REMEDY_split_partition : usual, NULL);
+    return find_cause(snapshot, node, of_memory) != NULL;
 }
 
 /* Returns the first finding with the remedy for an oversized partition, or NULL. */

@@ -7,10 +7,10 @@
 
 #include "client/tools/ops/health/snapshot.h"
 
-/* Advises on a finding that its node is short of memory, if `of_memory` is set, or of disk space.
- * The remedy is REMEDY_split_partition if one partition is the cause, and otherwise the usual one.
- */
-void oversized_advise(const struct snapshot *snapshot, struct finding *finding, bool of_memory);
+/* Returns true if one partition explains that the node is short of memory, if `of_memory` is set,
+ * or of disk space. */
+bool oversized_is_cause(const struct snapshot *snapshot, const struct snapshot_node *node,
+                        bool of_memory);
 /* Adds a warning that names the collection, if some finding has got REMEDY_split_partition. */
 void oversized_warn(struct snapshot *snapshot);
 

@@ -11,7 +11,7 @@
 #include "client/tools/ops/base/text.h"
 #include "client/tools/ops/cluster/local_dir.h"
 #include "client/tools/ops/cluster/peers.h"
-#include "client/tools/ops/health/oversized.h"
+#include "client/tools/ops/health/shortage.h"
 #include "client/tools/ops/health/warnings.h"
 #include "client/tools/ops/repair/rebalance.h"
 
@@ -108,9 +108,10 @@ static void advise_on_down(const struct snapshot *snapshot, struct finding *prob
         const struct key_text address =
             shell_word(address_format(node->address, node->port, &(struct address_text){0}));
         finding_advise(snapshot, problem,
-                       hung ? REMEDY_restart_or_replace : REMEDY_start_or_replace,
-                       FACTS({"address", address.text}));
-        problem->advice.seconds = replacement_seconds(snapshot, node);
+                       hung ? REMEDY_restart_or_replace : REMEDY_start_or_replace, NULL);
+        finding_set_last_resort(snapshot, problem, REMEDY_replace_lost,
+                                FACTS({"address", address.text}));
+        problem->seconds = replacement_seconds(snapshot, node);
     }
 }
 
@@ -257,7 +258,7 @@ static void add_condition(struct snapshot *snapshot, const struct snapshot_node 
         finding_advise(snapshot, problem, lacks_space ? REMEDY_disk_full : REMEDY_audit_full, NULL);
     } else if (condition->finding == FINDING_disk_low ||
                condition->finding == FINDING_memory_full) {
-        oversized_advise(snapshot, problem, condition->finding == FINDING_memory_full);
+        shortage_advise(snapshot, problem, condition->finding == FINDING_memory_full);
     } else if (node->map_conflict) {
         finding_advise(snapshot, problem, REMEDY_repair_map, NULL);
     } else if (snapshot->availability.partitions_unreadable > 0 &&
@@ -342,6 +343,24 @@ static void add_authority(struct snapshot *snapshot)
     }
 }
 
+/* Names a collection with few replicas that keeps the rebalance from finishing. */
+static void add_stranded(struct snapshot *snapshot)
+{
+    const struct stranded *stranded = &snapshot->stranded;
+    const struct snapshot_node *node = snapshot_node(snapshot, stranded->node);
+    if (stranded->count == 0 || node == NULL)
+        return;
+
+    char *obstacle = stranded_describe(stranded);
+    const struct fact *facts = FACTS({"obstacle", obstacle}, {"entry", stranded->first.name});
+    struct finding *problem = finding_add(snapshot, FINDING_collection_stranded, node, facts);
+    problem->cause = 0; /* Another problem says why the node is down. */
+    finding_advise(snapshot, problem,
+                   stranded_is_trash(stranded) ? REMEDY_empty_stranded : REMEDY_outlive_stranded,
+                   facts);
+    free(obstacle);
+}
+
 static void add_problems(struct snapshot *snapshot)
 {
     const struct snapshot_node *blocker = snapshot->rebalance.blocked_node;
@@ -366,6 +385,7 @@ static void add_problems(struct snapshot *snapshot)
     if (blocker != NULL) {
         struct finding *problem = finding_add(snapshot, FINDING_rebalance_blocked, blocker, NULL);
         problem->cause = 0; /* If the node is down, another problem says why. */
+        add_stranded(snapshot);
     }
 
     LIST_EACH (member, snapshot->etcd_failures)
@@ -390,6 +410,10 @@ static int urgency(const struct snapshot *snapshot, const struct finding *proble
         return snapshot_nodes_responding(snapshot) == 0 ? 5 : 0;
     if (failure == MOVED || failure == SWAPPED)
         return 4;
+    /* An admin who drains a node that is down has given it up, and needs to know the obstacle. */
+    if (problem->kind == &finding_kinds[FINDING_collection_stranded] &&
+        strcmp(problem->node->role, "draining") == 0 && problem->node != snapshot->authority)
+        return 4;
     /* If quorums are lost, a node that is down may have the only intact copies. */
     int rank = failure == DOWN && snapshot->availability.partitions_unreadable > 0 ? 3 : 1;
     /* Most remedies change the map, so they work only after the map authority is back. */
@@ -404,8 +428,7 @@ static const struct finding *advise_on_rebalance(struct snapshot *snapshot)
     finding->code = finding->kind->code;
     if (!rebalance->idle && rebalance->status.records_left > 0) {
         finding_advise(snapshot, finding, REMEDY_await_rebalance, NULL);
-        finding->advice.seconds =
-            rebalance->seconds_left > 0 ? (uint64_t)rebalance->seconds_left + 1 : 0;
+        finding->seconds = rebalance->seconds_left > 0 ? (uint64_t)rebalance->seconds_left + 1 : 0;
         return finding;
     }
     if (snapshot->authority != NULL)

@@ -546,6 +546,11 @@ void protections_judge(struct snapshot *snapshot, bool audit_blocked)
             finding_add(snapshot, FINDING_collection_quarantined, NULL,
                         FACTS({"collection", shell_word(collection->name).text}));
 
+    /* The first lapse is the next step, and without repairs every collection is at risk. */
+    LIST_EACH (one, snapshot->protections)
+        if (one->kind == PROTECTION_REPAIR && !one->waived)
+            judge(snapshot, one, &reliance);
+
     LIST_EACH (one, snapshot->protections) {
         /* The ledgers, the holds and the check matter only while the cluster relies on backups. */
         bool part_of_backup = one->kind >= PROTECTION_LEDGERS && one->kind <= PROTECTION_CHECK;
@@ -554,8 +559,9 @@ void protections_judge(struct snapshot *snapshot, bool audit_blocked)
          * target. */
         bool counts = one->kind < PROTECTION_SCRUB || in_use[one->kind] > 1;
 
-        /* judge_failover() has already reported these. */
-        if (is_fenced(snapshot, one) || is_outdated(snapshot, one))
+        /* These have been judged above. */
+        if (one->kind == PROTECTION_REPAIR || is_fenced(snapshot, one) ||
+            is_outdated(snapshot, one))
             continue;
         if (one->kind == PROTECTION_VOLUMES || one->kind == PROTECTION_DIRECTORY)
             judge_directory(snapshot, one);

@@ -11,6 +11,7 @@
 #include "client/tools/ops/base/memory.h"
 #include "client/tools/ops/cluster/holds.h"
 #include "client/tools/ops/cluster/node_conditions.h"
+#include "client/tools/ops/cluster/stranded.h"
 #include "client/tools/ops/cluster/topology.h"
 #include "client/tools/ops/health/finding.h"
 #include "client/tools/ops/health/protection.h"
@@ -31,8 +32,9 @@ enum { SNAPSHOT_NAME_SIZE = 65 }; /* fits the name of a node, a zone or a collec
 struct snapshot_node {
     char name[SNAPSHOT_NAME_SIZE], zone[SNAPSHOT_NAME_SIZE], address[KHO_ADDRESS_SIZE];
     uint16_t port;
-    const char *role; /* static; see struct kho_node_status */
-    bool local;       /* it is a process of the local cluster in snapshot.local_dir */
+    const char *role;          /* static; see struct kho_node_status */
+    bool local;                /* it is a process of the local cluster in snapshot.local_dir */
+    struct kho_map_node entry; /* in the map */
     struct kho_node_health health;
     int status; /* 0 if the node responded */
     /* These are zero if the node responded. */
@@ -66,6 +68,7 @@ struct snapshot_collection {
     unsigned replicas;
     uint8_t state; /* enum kho_collection_state */
     bool unaudited, fenced, quarantined;
+    bool is_trial;                /* it is an unused copy (unused_copy.h) that is being filled */
     bool expires;                 /* it has a retention, or allows expiry times */
     uint64_t quota_bytes;         /* 0 for none */
     uint64_t shard_quota_percent; /* 0 unless a node reports this collection as its fullest */
@@ -100,6 +103,7 @@ struct probe_result {
 struct snapshot_principal {
     struct kho_principal who;
     uint64_t begins_at_ms, ends_at_ms; /* both 0 unless its certificate is in use */
+    bool is_job;                       /* a job has reported this certificate */
 };
 
 /* A lasting overload of a resource, with the service that has the largest part in it. */
@@ -168,6 +172,7 @@ struct snapshot {
     bool has_contents;
     double contents_s; /* seconds_now() when the contents were measured */
     struct snapshot_rebalance rebalance;
+    struct stranded stranded;
     struct probe_result probe;
     struct snapshot_security security;
     LIST_OF(struct snapshot_overload) overloads; /* ordered by resource */

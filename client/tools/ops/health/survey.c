@@ -100,6 +100,24 @@ static void find_owners(struct snapshot *snapshot, const struct kho_map *map,
     }
 }
 
+static void copy_placement(struct snapshot *snapshot, const struct kho_map *map)
+{
+    bool *is_down = abort_if_null(calloc(map->node_count, sizeof *is_down));
+    for (uint32_t i = 0; i < map->node_count; i++) {
+        struct kho_map_node entry;
+        kho_map_node(map, i, &entry);
+        struct snapshot_node *node = snapshot_node(snapshot, entry.name);
+        if (node == NULL)
+            continue;
+        node->entry = entry;
+        is_down[i] = node->status != 0;
+    }
+
+    if (map->partitions_rebalancing > 0)
+        snapshot->stranded = stranded_find(map, is_down);
+    free(is_down);
+}
+
 static void copy_settings(struct snapshot *snapshot, const struct kho_cluster_info *info,
                           const struct kho_map *map)
 {
@@ -118,8 +136,10 @@ static void copy_settings(struct snapshot *snapshot, const struct kho_cluster_in
         /* A FILLING collection shows a restore, unless it is an unused trial copy. Mirrors and
          * holds fill collections with reserved names, so of those only the restore's journal
          * counts. */
+        const bool is_filling = from->state == KHO_COLLECTION_FILLING;
+        const bool is_trial = is_filling && unused_copy_in_map(map, from->dataset);
         snapshot->restoring |=
-            from->state == KHO_COLLECTION_FILLING && !unused_copy_in_map(map, from->dataset) &&
+            is_filling && !is_trial &&
             (!collection_is_reserved(from->name) || strcmp(from->name, RESTORE_JOURNAL) == 0);
         if (collection_is_reserved(from->name))
             continue;
@@ -129,6 +149,7 @@ static void copy_settings(struct snapshot *snapshot, const struct kho_cluster_in
         collection->dataset = from->dataset;
         collection->replicas = from->replicas;
         collection->state = from->state;
+        collection->is_trial = is_trial;
         collection->fenced = from->fenced;
         collection->quarantined = from->quarantined;
         collection->expires = from->retention_s > 0 || from->expiry;
@@ -200,6 +221,7 @@ static void health_cb(struct kho *client, int status, const struct kho_health_re
     copy_rules(&snapshot->security, &map, snapshot->taken_at_ms);
     copy_report(snapshot, client, report);
     find_owners(snapshot, &map, report);
+    copy_placement(snapshot, &map);
     copy_settings(snapshot, &info, &map);
     protections_list(snapshot, &map);
 

@@ -8,6 +8,7 @@
 
 #include "client/tools/ops/base/text.h"
 #include "client/tools/ops/health/oversized.h"
+#include "client/tools/ops/health/shortage.h"
 
 enum {
     /* Twice the default of --scrub-days. Nodes do not report their setting. */
@@ -16,6 +17,7 @@ enum {
      * which becomes a lapse in the last twentieth. */
     CERTIFICATE_LIFE_PARTS = 5,
     CERTIFICATE_LAPSE_PARTS = 20,
+    DAILY_JOB_MS = 26 * 3600 * 1000,
     PASS_FAILURES = 3, /* of the expiry or the sweep, in a row */
     EXPIRY_SLOW_DAYS = 7,
     SWEEP_SLOW_DAYS = 30,
@@ -79,7 +81,7 @@ static void warn_nodes(struct snapshot *snapshot, const struct node_warning *kin
     count_subjects(warning, count);
 
     if (kind->code == FINDING_disk_filling || kind->code == FINDING_memory_filling)
-        oversized_advise(snapshot, warning, kind->code == FINDING_memory_filling);
+        shortage_advise(snapshot, warning, kind->code == FINDING_memory_filling);
 }
 
 /* Passes on a node's own warnings. Nodes with the same text share one warning. */
@@ -263,6 +265,45 @@ static bool certificate_is_old(const struct snapshot_principal *principal, uint6
     return principal->ends_at_ms != 0 && left_ms * parts <= life_ms;
 }
 
+/* Returns the entry of a principal, which it adds if the nodes have not listed one. */
+static struct snapshot_principal *list_principal(struct snapshot *snapshot,
+                                                 const struct kho_principal *who)
+{
+    LIST_EACH (one, snapshot->security.principals)
+        if (!one->who.is_signer && one->who.role == who->role &&
+            strcmp(one->who.name, who->name) == 0)
+            return one;
+
+    struct snapshot_principal *added = LIST_PUSH(snapshot->security.principals);
+    *added = (struct snapshot_principal){.who = *who};
+    return added;
+}
+
+/* Lists the old certificates in the jobs' reports. The nodes know only those of connected clients,
+ * and a job connects only while it works. An outdated report may be that of a retired job. */
+static void list_job_certificates(struct snapshot *snapshot)
+{
+    LIST_EACH (one, snapshot->protections) {
+        const struct run_record *report = &one->report;
+        const struct job_certificate *certificate = &report->certificate;
+        struct snapshot_principal job = {.who.role = certificate->role,
+                                         .begins_at_ms = certificate->begins_at_ms,
+                                         .ends_at_ms = certificate->ends_at_ms};
+        memcpy(job.who.name, certificate->name, sizeof job.who.name);
+        const uint64_t counts_ms = kho_max(report->valid_ms, DAILY_JOB_MS);
+        if (one->waived || report->started_at_ms + counts_ms < snapshot->taken_at_ms ||
+            !certificate_is_old(&job, snapshot->taken_at_ms, CERTIFICATE_LIFE_PARTS))
+            continue;
+
+        struct snapshot_principal *listed = list_principal(snapshot, &job.who);
+        listed->is_job = true;
+        if (listed->ends_at_ms == 0 || job.ends_at_ms < listed->ends_at_ms) {
+            listed->begins_at_ms = job.begins_at_ms;
+            listed->ends_at_ms = job.ends_at_ms;
+        }
+    }
+}
+
 /* Warns about certificates that expire soon or have expired: the one that signed the map if
  * `of_signer` is set, else all others. Those share one warning, which names the first to expire. */
 static void warn_certificates(struct snapshot *snapshot, bool of_signer)
@@ -292,8 +333,9 @@ static void warn_certificates(struct snapshot *snapshot, bool of_signer)
     } else {
         /* The playbooks do not know the certificates of the agencies' services. Without an
          * inventory, the advice has the plain command instead. */
-        const char *inventory =
-            first->who.role != KHO_ROLE_SERVICE ? snapshot->reader.inventory : NULL;
+        const char *inventory = first->who.role != KHO_ROLE_SERVICE || first->is_job
+                                    ? snapshot->reader.inventory
+                                    : NULL;
         warning = finding_add(
             snapshot, FINDING_certificate_expiring,
             first->who.role == KHO_ROLE_NODE ? snapshot_node(snapshot, name) : NULL,
@@ -340,6 +382,7 @@ static void warn_quota(struct snapshot *snapshot, const struct snapshot_collecti
 
 static void warn_security(struct snapshot *snapshot)
 {
+    list_job_certificates(snapshot);
     warn_certificates(snapshot, false);
     warn_certificates(snapshot, true);
     warn_grants(snapshot);
@@ -430,12 +473,29 @@ static void warn_slow_pass(struct snapshot *snapshot, enum finding_code code,
     finding_add(snapshot, code, NULL, FACTS({"age", human_seconds((double)age_s, &age)}));
 }
 
+static void warn_restores(struct snapshot *snapshot)
+{
+    const char *filled = NULL;
+    size_t count = 0;
+    LIST_EACH (one, snapshot->collections) {
+        if (one->is_trial) {
+            finding_add(snapshot, FINDING_trial_incomplete, NULL, FACTS({"collection", one->name}));
+        } else if (one->state == KHO_COLLECTION_FILLING) {
+            filled = one->name;
+            count++;
+        }
+    }
+
+    if (snapshot->restoring)
+        finding_add(snapshot, FINDING_restore_incomplete, NULL,
+                    FACTS({"collection", count == 1 ? filled : NULL}));
+}
+
 static void warn_jobs(struct snapshot *snapshot)
 {
     bool audit_blocked = snapshot_max(snapshot, STAT_audit_percent) >= AUDIT_BACKLOG_PERCENT;
     warn_auditors_removed(snapshot);
-    if (snapshot->restoring)
-        finding_add(snapshot, FINDING_restore_incomplete, NULL, NULL);
+    warn_restores(snapshot);
     if (snapshot->has_reports)
         protections_judge(snapshot, audit_blocked);
     else if (snapshot->verdict != KHO_UNAVAILABLE)

@@ -9,6 +9,7 @@
 #include "client/tools/ops/base/memory.h"
 #include "client/tools/ops/base/text.h"
 #include "client/tools/ops/cluster/peers.h"
+#include "client/tools/ops/cluster/stranded.h"
 #include "client/tools/ops/cluster/topology.h"
 #include "client/tools/ops/membership/authority.h"
 
@@ -228,6 +229,51 @@ static void suggest_drain(struct kho *client, struct ops_error *error)
     free(peers.errors);
 }
 
+/* Explains a failure that only collections with few replicas cause. Returns false if there are
+ * none. */
+static bool describe_stranded(struct kho *client, const struct kho_node_change *wanted, int status,
+                              struct ops_error *error)
+{
+    struct kho_map map;
+    if (!topology_map(client, &map))
+        return false;
+
+    /* A node that is to be replaced under its name counts as down, whoever has its address. */
+    const bool keeps_name = rebalance_keeps_name(wanted);
+    struct peers peers = peers_get(client);
+    bool *is_down = abort_if_null(calloc(map.node_count, sizeof *is_down));
+    for (uint32_t i = 0; i < map.node_count; i++) {
+        struct kho_map_node node;
+        kho_map_node(&map, i, &node);
+        is_down[i] = peers_find(&peers, node.name) != NULL ||
+                     (keeps_name && strcmp(node.name, wanted->name) == 0);
+    }
+    const struct stranded stranded = stranded_find(&map, is_down);
+    free(is_down);
+    free(peers.errors);
+    if (stranded.count == 0)
+        return false;
+
+    char *obstacle = stranded_describe(&stranded);
+    const char *node = stranded.node;
+    ops_fail(error, status, "%s, because %s",
+             keeps_name ? "nothing was changed" : "some partitions could not be moved", obstacle);
+    free(obstacle);
+
+    if (stranded_is_trash(&stranded))
+        ops_detail(error,
+                   "if node %s is permanently lost, run 'kho trash empty %s', and then the same "
+                   "command again",
+                   node, stranded.first.name);
+    else
+        ops_detail(error,
+                   "if node %s is permanently lost, start an empty node with its name, and run "
+                   "'kho node set-address %s%s %s', 'kho cluster accept-loss' and the same command "
+                   "again",
+                   node, shell_dashes(node), node, keeps_name ? wanted->address : "HOST:PORT");
+    return true;
+}
+
 /* Explains that the change failed because the map authority's data directory is not the one that
  * the map names. Returns false if that is not the cause. */
 static bool describe_refused_authority(struct kho *client, struct ops_error *error)
@@ -307,15 +353,26 @@ int change_error_describe(struct rebalance *rebalance, const struct kho_node_cha
                           int status, struct ops_error *error)
 {
     struct kho *client = rebalance->connection->client;
-    if (rebalance->shortage[0] != '\0')
-        return ops_fail(error, status, "%s; to move the records anyway, add --accept-full",
-                        rebalance->shortage);
+    if (rebalance->shortage[0] != '\0') {
+        ops_fail(error, status, "%s; to move the records anyway, add --accept-full",
+                 rebalance->shortage);
+        if (wanted->verb == KHO_NODE_ADD)
+            ops_detail(error, "a node that is smaller than the others needs a lower --weight");
+        return status;
+    }
 
     int rc = wanted->verb == KHO_NODE_SET_REPLICAS
                  ? describe_replicas(rebalance, wanted->replicas, status, error)
                  : 0;
     if (rc != 0)
         return rc;
+
+    const bool is_stuck = (status == KHO_EREBALANCING || status == KHO_EUNAVAILABLE) &&
+                          rebalance->repair.partitions_rebalancing > 0;
+    const bool is_refused =
+        status == KHO_EOVERLAP && rebalance_keeps_name(wanted) && rebalance->rounds == 0;
+    if ((is_stuck || is_refused) && describe_stranded(client, wanted, status, error))
+        return status;
 
     if ((status == KHO_EAUTHORITYUNREACHABLE && describe_lost_authority(client, wanted, error)) ||
         (status == KHO_EINCARNATION && describe_refused_authority(client, error)) ||
@@ -333,8 +390,7 @@ int change_error_describe(struct rebalance *rebalance, const struct kho_node_cha
                         wanted->address, rebalance->change.certified_name);
 
     rc = describe_status(rebalance, wanted, status, error);
-    if ((status == KHO_EREBALANCING || status == KHO_EUNAVAILABLE) &&
-        rebalance->repair.partitions_rebalancing > 0)
+    if (is_stuck)
         suggest_drain(client, error);
     return rc;
 }

@@ -381,8 +381,8 @@ void node_change_warn(const struct rebalance *rebalance, const struct kho_node_c
 
     /* Without this warning, replicas could share a zone unnoticed until that zone fails. */
     unsigned zones = topology_zone_count(client);
-    if ((wanted->zone != NULL || wanted->replicas != 0) && kho_cluster(client, &info) == 0 &&
-        zones < info.replicas)
+    if ((wanted->zone != NULL || wanted->replicas != 0 || wanted->verb == KHO_NODE_DRAIN) &&
+        kho_cluster(client, &info) == 0 && zones < info.replicas)
         ops_warn(observer,
                  "the nodes are now in %u zone%s, but each record has %u replicas; replicas that "
                  "share a zone fail together",

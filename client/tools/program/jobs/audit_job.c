@@ -278,7 +278,8 @@ static void report_step(struct audit_state *state)
     if (state->failing || clock_ms() < state->report_due_ms)
         return;
 
-    const struct run_record alive = run_record_of(0, HEALTH_JOB_SILENT_MS);
+    struct run_record alive = run_record_of(0, HEALTH_JOB_SILENT_MS);
+    alive.certificate = job_certificate_read(target_certs(&connection->target));
     int rc = reserved_put(connection, health_key(HEALTH_PREFIX_AUDIT, name, key),
                           run_record_encode(&alive));
 

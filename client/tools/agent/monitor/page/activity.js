@@ -87,11 +87,13 @@ function repairElement(job) {
   );
 }
 
-/* Returns the row of the oldest backup or of the slowest mirror, if there is one. */
-function ageRow(key, ageKey, seconds, problems) {
+/* Returns the row of the oldest backup or of the slowest mirror, if there is one. The lapse of
+ * another collection is no reason to doubt this age. */
+function ageRow(key, ageKey, [oldest], problems) {
+  const seconds = oldest?.age_seconds ?? oldest?.lag_seconds;
   if (seconds == null) return null;
   const age = text(ageKey, {duration: duration(seconds)});
-  const lapsed = problems.some(one => one.code === key + "_lapsed");
+  const lapsed = problems.some(one => one.key === `${key}/${oldest.collection}`);
   return jobRow(key, lapsed ? stateLabel("warn", age) : html("small", "", age));
 }
 
@@ -114,8 +116,8 @@ function renderJobs(snapshot) {
       ? [
           rebalanceElement(snapshot.rebalancing),
           repairElement(snapshot.jobs.repair),
-          ageRow("backup", "backup.age", snapshot.jobs.backups?.[0]?.age_seconds, snapshot.problems),
-          ageRow("mirror", "mirror.lag", snapshot.jobs.mirrors?.[0]?.lag_seconds, snapshot.problems),
+          ageRow("backup", "backup.age", snapshot.jobs.backups ?? [], snapshot.problems),
+          ageRow("mirror", "mirror.lag", snapshot.jobs.mirrors ?? [], snapshot.problems),
           ...recompactionRows(snapshot.security),
         ]
       : [html("small", "", text("unmeasured"))],

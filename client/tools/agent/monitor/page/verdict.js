@@ -122,12 +122,30 @@ const commandElement = command =>
     command.split(/(?<= )/).map(word => html("span", "", word)),
   );
 
-function nextStep(sentence, command, seconds) {
+const estimate = seconds =>
+  seconds != null && html("span", "", text("next.estimate", {duration: duration(seconds)}));
+
+function nextStep(sentence, command) {
   return [
     html("strong", "", text("next")),
     html("span", "", sentence),
     command && commandElement(command),
-    seconds != null && html("span", "", text("next.estimate", {duration: duration(seconds)})),
+  ];
+}
+
+/* A step that cannot be undone comes second, and stands out less. The estimate belongs to it. */
+function nextSteps(next) {
+  const first = nextStep(nextText(next), next.command);
+  if (!next.last_resort) return [...first, estimate(next.seconds)];
+
+  const last = {...next, ...next.last_resort};
+  return [
+    ...first,
+    html("div", "last-resort", [
+      html("span", "", nextText(last)),
+      commandElement(last.command),
+      estimate(next.seconds),
+    ]),
   ];
 }
 
@@ -169,5 +187,5 @@ function renderVerdict(snapshot, stale) {
       ...listed(warnings.map(warning => warningText(warning, snapshot)), "warning", "info"),
     ]),
   ]);
-  fill("next", next ? nextStep(nextText(next), next.command, next.seconds) : []);
+  fill("next", next ? nextSteps(next) : []);
 }

@@ -11,9 +11,17 @@ uint64_t backup_report_valid_ms(uint64_t every_ms)
     return kho_max(2 * every_ms, 26ull * 3600 * 1000);
 }
 
+/* Only the reports of every backup get the certificate. Others would be slow to show a renewal. */
+static void add_certificate(struct run_record *record, struct remote *remote, const char *prefix)
+{
+    if (strcmp(prefix, HEALTH_KEY_LEDGERS) == 0 || strcmp(prefix, HEALTH_TARGET_BACKUP) == 0)
+        record->certificate = job_certificate_read(target_certs(&remote->connection->target));
+}
+
 int backup_report(struct remote *remote, const char *prefix, const char *name,
                   struct run_record record)
 {
+    add_certificate(&record, remote, prefix);
     int rc = remote_prepare(remote, HEALTH_COLLECTION);
     return rc != 0 ? rc : remote_report(remote, prefix, name, run_record_encode(&record), true);
 }
@@ -27,6 +35,7 @@ const char *backup_report_strerror(int status)
 void backup_report_target(struct remote *remote, const char *prefix, const char *dir,
                           struct run_record record)
 {
+    add_certificate(&record, remote, prefix);
     char *target = directory_name(dir);
     remote_report_target(remote, prefix, target, record);
     free(target);

@@ -130,13 +130,12 @@ static void test_advice_for_down(void **state)
 {
     (void)state;
     expect_advice(with_down("a", -ECONNREFUSED), "start_authority", "");
-    expect_advice(with_down("b", -ETIMEDOUT), "restart_or_replace",
-                  "kho node replace b b 10.0.0.2:7700");
+    expect_advice(with_down("b", -ETIMEDOUT), "restart_or_replace", "systemctl restart kho-node@b");
     struct snapshot *draining = with_down("b", -ECONNREFUSED),
                     *drained = with_down("b", -ECONNREFUSED);
     snapshot_node(draining, "b")->role = snapshot_node(drained, "b")->role = "draining";
     snapshot_node(drained, "b")->health.partitions = 0;
-    expect_advice(draining, "start_or_replace", "kho node replace b b 10.0.0.2:7700");
+    expect_advice(draining, "start_or_replace", "systemctl start kho-node@b");
     expect_advice(drained, "start_or_remove", "kho node rm b");
     struct snapshot *remote = with_down("b", -ECONNREFUSED), *local = with_down("b", -ECONNREFUSED);
     remote->availability.partitions_unreadable = local->availability.partitions_unreadable = 1;
@@ -186,6 +185,49 @@ static void test_thin_pool(void **state)
     expect_advice(with_full_disk(4), "disk_exhausted", "");
     expect_advice(with_full_disk(97), "disk_full", "");
     expect_advice(with_full_disk(100), "disk_full", "");
+}
+
+/* Returns nodes with these sizes in GiB, each of which has 100 GiB of records. The last one is
+ * full. `zones` has a letter for each. */
+static struct snapshot *with_sizes(const char *zones, const uint64_t *sizes, bool of_memory)
+{
+    struct snapshot *snapshot = healthy();
+    for (size_t i = snapshot->nodes.count; i < strlen(zones); i++) {
+        const struct snapshot_node first = snapshot->nodes.items[0];
+        *LIST_PUSH(snapshot->nodes) = first;
+    }
+    snapshot->authority = snapshot->nodes.items;
+
+    for (size_t i = 0; i < strlen(zones); i++) {
+        struct snapshot_node *node = &snapshot->nodes.items[i];
+        node->name[0] = (char)('a' + i);
+        node->entry = (struct kho_map_node){.zone = {zones[i]},
+                                            .shards = 1,
+                                            .weight = 100,
+                                            .state = KHO_STATE_UP,
+                                            .machine = i + 1};
+        node->stats[STAT_disk_total] = sizes[i] << 30;
+        node->stats[STAT_disk_free] = node->stats[STAT_key_room] = (sizes[i] - 100) << 30;
+        node->stats[STAT_segment_bytes] = node->stats[STAT_records] = UINT64_C(100) << 30;
+        node->stats[of_memory ? STAT_memory_percent : STAT_disk_percent] = sizes[i] == 100 ? 99 : 0;
+    }
+    return snapshot;
+}
+
+/* A weight is advised only if the node is small, and if that weight would relieve it. */
+static void test_small_node(void **state)
+{
+    (void)state;
+    const uint64_t one_small[] = {400, 400, 400, 100}, two_small[] = {400, 400, 400, 100, 100};
+    expect_advice(with_sizes("wxyz", one_small, false), "set_weight", "kho node set-weight d 24");
+    expect_advice(with_sizes("wxyz", one_small, true), "set_weight", "kho node set-weight d 24");
+    expect_advice(with_sizes("vwxyz", two_small, false), "set_weight", "kho node set-weight a 202");
+    expect_advice(with_sizes("xxyz", one_small, false), "disk_low", "");
+    expect_advice(with_sizes("xyz", one_small + 1, false), "disk_low", "");
+
+    /* Other files have filled a disk of the usual size. */
+    struct snapshot *snapshot = with_sizes("wxyz", one_small, false);
+    expect_advice(with_stat(snapshot, "d", STAT_disk_total, UINT64_C(400) << 30), "disk_low", "");
 }
 
 /* A lead of the versions stops no write, because the other nodes follow it. */
@@ -276,7 +318,8 @@ static struct snapshot *with_certificate(enum kho_role role, int left_ms)
     *LIST_PUSH(snapshot->security.principals) = (struct snapshot_principal){
         {.role = role, .name = "lan", .is_signer = role == KHO_ROLE_ADMIN},
         NOW_MS - 4000,
-        NOW_MS + left_ms};
+        NOW_MS + left_ms,
+        false};
     return snapshot;
 }
 
@@ -531,8 +574,12 @@ static void test_reader(void **state)
     snapshot_destroy(snapshot);
     snapshot = with_down("b", -ECONNREFUSED);
     snapshot->reader.inventory = (char[]){"site"};
-    expect_advice(snapshot, "start_or_replace",
-                  "cd site && ansible-playbook /usr/share/kho/ansible/replace-disk.yml -e node=b");
+    problems_conclude(snapshot);
+    assert_string_equal(snapshot->next->advice.command, "systemctl start kho-node@b");
+    assert_string_equal(
+        snapshot->next->last_resort.command,
+        "cd site && ansible-playbook /usr/share/kho/ansible/replace-disk.yml -e node=b");
+    snapshot_destroy(snapshot);
 }
 
 static struct snapshot *with_overload(enum kho_resource resource, const char *service)
@@ -556,6 +603,23 @@ static void test_overloads(void **state)
     expect(with_overload(KHO_RESOURCE_DISK, ""), "degraded", "disk_overloaded", add);
     expect(with_overload(KHO_RESOURCE_CPU, ""), "degraded", "cpu_overloaded", add);
     expect(with_overload(KHO_RESOURCE_LIMIT, ""), "healthy", "", "");
+}
+
+/* A silent repair daemon is more urgent than a backup that has never been reported. */
+static void test_silent_repair_comes_first(void **state)
+{
+    (void)state;
+    struct snapshot *snapshot = healthy();
+    strcpy(LIST_PUSH(snapshot->collections)->name, "people");
+    *LIST_PUSH(snapshot->protections) =
+        (struct protection){.kind = PROTECTION_BACKUP, .subject = "people", .granted = true};
+    *LIST_PUSH(snapshot->protections) = (struct protection){
+        .kind = PROTECTION_REPAIR, .subject = "", .report = {.started_at_ms = 1, .valid_ms = 1000}};
+    problems_conclude(snapshot);
+    assert_int_equal(snapshot->problems.count, 2);
+    assert_string_equal(snapshot->problems.items[0].code, "repair_lapsed");
+    assert_ptr_equal(snapshot->next, &snapshot->problems.items[0]);
+    snapshot_destroy(snapshot);
 }
 
 /* A count selects the singular or the plural. */
@@ -585,6 +649,7 @@ int main(void)
         cmocka_unit_test(test_harmless_advice), cmocka_unit_test(test_privacy),
         cmocka_unit_test(test_limits),          cmocka_unit_test(test_oversized_partition),
         cmocka_unit_test(test_version_lead),    cmocka_unit_test(test_overloads),
+        cmocka_unit_test(test_small_node),      cmocka_unit_test(test_silent_repair_comes_first),
         cmocka_unit_test(test_reader),          cmocka_unit_test(test_plural),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
