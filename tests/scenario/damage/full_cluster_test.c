@@ -166,7 +166,7 @@ static int write_item(struct story *s, enum client_verb verb, const char *collec
 static void expect_placeholder_fails(struct story *s, int status)
 {
     const struct kho_item item = {
-        .key = "new", .key_len = 3, .condition = KHO_IF_NEWER, .version = {PLACEHOLDER_COUNTER}};
+        .key = "new", .key_len = 3, .condition = KHO_IF_NEWER, .version = {PLACEHOLDER_COUNTER, 0}};
     assert_int_equal(write_item(s, CLIENT_DEL, "records", item), status);
     assert_int_equal(story_call(s, CLIENT_GET, "new", NULL).version.counter, 0);
 }
