@@ -366,11 +366,13 @@ static uint32_t rights_in_reach(const struct conn *conn, const struct map *map, 
     return rights;
 }
 
-/* Returns KHO_RIGHT_ERASE if a service may erase in a relative whose erasures cover the data set,
- * else 0. Those are its originals, and each copy in which an erasure may begin (R14.13). The grants
- * of a dropped copy thus give nothing in a relative that is in use, unless that is a copy of it. */
-static uint32_t rights_from_family(const struct conn *conn, const struct map *map, uint64_t dataset,
-                                   uint64_t now_s)
+/* Returns `right` if a service has it for this purpose on a relative whose erasures cover the data
+ * set, else 0. Those are its originals, and each copy in which an erasure may begin (R14.13). The
+ * grants of a dropped copy thus give nothing in a relative that is in use, unless that is a copy of
+ * it. */
+static uint32_t right_from_relative(const struct conn *conn, const struct map *map,
+                                    uint64_t dataset, uint64_t purpose, uint32_t right,
+                                    uint64_t now_s)
 {
     MAP_FOREACH_CANDIDATE (i, map, MAP_COLLECTIONS_BY_FAMILY, map_family_hash(dataset)) {
         struct map_collection other, preferred;
@@ -382,11 +384,16 @@ static uint32_t rights_from_family(const struct conn *conn, const struct map *ma
             !(is_other_copy && !map_find_preferred_relative(map, other.dataset, &preferred)))
             continue;
 
-        if ((rights_on_dataset(conn, map, other.dataset, conn->purpose, now_s) & KHO_RIGHT_ERASE) !=
-            0)
-            return KHO_RIGHT_ERASE;
+        if ((rights_on_dataset(conn, map, other.dataset, purpose, now_s) & right) != 0)
+            return right;
     }
     return 0;
+}
+
+static uint32_t rights_from_family(const struct conn *conn, const struct map *map, uint64_t dataset,
+                                   uint64_t now_s)
+{
+    return right_from_relative(conn, map, dataset, conn->purpose, KHO_RIGHT_ERASE, now_s);
 }
 
 /* A ledger has no grants of its own. An eraser adds entries, but cannot read them (R14.11). */
@@ -398,12 +405,14 @@ static uint32_t rights_on_ledger(uint32_t on_dataset)
            ((on_dataset & KHO_RIGHT_ERASE) != 0 ? KHO_RIGHT_WRITE : 0u);
 }
 
-/* Returns true if a service may list a data set for this purpose, and has not stated another. */
+/* Returns true if a service may list a data set or such a relative for this purpose, and has not
+ * stated another. */
 static bool lists_dataset_for(const struct conn *conn, const struct map *map, uint64_t dataset,
                               const char *purpose, uint64_t now_s)
 {
     uint64_t id = job_purpose(purpose, conn->purpose);
-    return id != 0 && (rights_on_dataset(conn, map, dataset, id, now_s) & KHO_RIGHT_LIST) != 0;
+    return id != 0 && ((rights_on_dataset(conn, map, dataset, id, now_s) & KHO_RIGHT_LIST) != 0 ||
+                       right_from_relative(conn, map, dataset, id, KHO_RIGHT_LIST, now_s) != 0);
 }
 
 /* Returns true if the hold's source is fenced, or if it was dropped and another collection is. */

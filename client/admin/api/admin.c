@@ -181,13 +181,13 @@ int kho_names_adopt(struct kho *client, const struct name_row *rows, size_t coun
     return submission_end(client, &s, NULL);
 }
 
-int kho_names_forget(struct kho *client, uint32_t until_s, uint32_t deadline_ms, kho_done_cb cb,
-                     void *arg)
+int kho_names_forget(struct kho *client, const char *name, uint32_t until_s, uint32_t deadline_ms,
+                     kho_done_cb cb, void *arg)
 {
     struct submission s = submission_begin(client, true, (struct callback){.done = cb, .arg = arg});
     if (s.error == 0)
-        s.error =
-            client_names_forget(client->core, until_s, deadline_ms, s.callback, os_now(), &s.call);
+        s.error = client_names_forget(client->core, name, until_s, deadline_ms, s.callback,
+                                      os_now(), &s.call);
     return submission_end(client, &s, NULL);
 }
 

@@ -103,6 +103,12 @@ struct name_owner kho_map_name(const struct kho_map *map, const char *name)
     return names_find(&view, name);
 }
 
+struct name_owner kho_map_hashed_name(const struct kho_map *map, uint64_t hash)
+{
+    const struct map view = unwrap(map);
+    return names_owner(&view, hash);
+}
+
 enum name_verdict kho_map_judge_name(const struct kho_map *map, const char *name, uint64_t dataset,
                                      unsigned reasons)
 {

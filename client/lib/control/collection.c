@@ -142,7 +142,8 @@ static int collection_edit_forget(struct client *client, struct map_update *chan
 {
     const struct collection *wanted = change->owner;
     (void)client;
-    return name_draft_forget(parts, wanted->until_s);
+    return wanted->name[0] != '\0' ? name_draft_forget_one(parts, wanted->name)
+                                   : name_draft_forget(parts, wanted->until_s);
 }
 
 /* Applies the settings that `which` selects. Returns 0, -EALREADY if nothing changes, or an error
@@ -476,10 +477,12 @@ int client_names_adopt(struct client *client, const struct name_row *rows, size_
                             ret_call);
 }
 
-int client_names_forget(struct client *client, uint32_t until_s, uint32_t deadline_ms,
-                        void *context, struct kho_now now, kho_call_id *ret_call)
+int client_names_forget(struct client *client, const char *name, uint32_t until_s,
+                        uint32_t deadline_ms, void *context, struct kho_now now,
+                        kho_call_id *ret_call)
 {
-    struct collection *collection = collection_new(client, "", collection_edit_forget);
+    struct collection *collection =
+        collection_new(client, name != NULL ? name : "", collection_edit_forget);
     if (collection != NULL)
         collection->until_s = until_s;
     return collection_begin(client, collection, CLIENT_COLLECTION_SET, deadline_ms, context, now,

@@ -31,7 +31,8 @@ int client_collection_rename(struct client *client, const char *name, const char
 int client_names_adopt(struct client *client, const struct name_row *rows, size_t count,
                        uint32_t deadline_ms, void *context, struct kho_now now,
                        kho_call_id *ret_call);
-int client_names_forget(struct client *client, uint32_t until_s, uint32_t deadline_ms,
-                        void *context, struct kho_now now, kho_call_id *ret_call);
+int client_names_forget(struct client *client, const char *name, uint32_t until_s,
+                        uint32_t deadline_ms, void *context, struct kho_now now,
+                        kho_call_id *ret_call);
 
 #endif

@@ -53,6 +53,26 @@ int name_draft_forget(struct map_update_parts *parts, uint32_t until_s)
     return rows->count < count ? 0 : -EALREADY;
 }
 
+int name_draft_forget_one(struct map_update_parts *parts, const char *name)
+{
+    const struct name_owner owner = names_find(parts->before, name);
+    if (owner.in_use)
+        return KHO_ECOLLECTIONEXISTS;
+    if (!owner.is_known || name_is_internal(name))
+        return -EALREADY;
+
+    /* The new data set differs from the name's default only in its family. */
+    const uint8_t *cluster = parts->parts.cluster.bytes;
+    const uint64_t hash = name_hash(name), derived = name_default_dataset(cluster, hash);
+    uint64_t dataset = derived;
+    for (uint64_t seed = hash + parts->parts.epoch;
+         family_akin(dataset, derived) || family_akin(dataset, owner.row.dataset); seed++)
+        dataset = (name_default_dataset(cluster, seed) >> 32 << 32) | (uint32_t)derived;
+
+    row_put(parts, (struct name_row){hash, dataset, NAME_FORGOTTEN, NAME_OWN, 0});
+    return 0;
+}
+
 void name_draft_relabel(struct map_update_parts *parts, uint64_t from, uint64_t to)
 {
     for (size_t i = 0; i < parts->parts.names.count; i++) {
@@ -89,18 +109,6 @@ int name_draft_adopt(struct map_update_parts *parts, const struct name_row *rows
 }
 
 /* --- What an edit has changed ----------------------------------------------------------------- */
-
-/* Returns true if the name would mean the same without its row. Another cluster derives another
- * data set from the name, so whatever remains of the family needs one. */
-static bool row_is_implied(const struct map_update_parts *parts, struct name_row row)
-{
-    for (uint32_t i = 0; i < parts->parts.collection_count; i++)
-        if (name_hash(parts->collections[i].former_name) == row.hash ||
-            family_akin(parts->collections[i].dataset, row.dataset))
-            return false;
-    return row.role == NAME_OWN &&
-           row.dataset == name_default_dataset(parts->parts.cluster.bytes, row.hash);
-}
 
 static bool is_crowded(const struct map_update_parts *parts)
 {
@@ -141,10 +149,7 @@ static void name_record(struct map_update_parts *parts, const struct map_collect
         row.hash = copy_hash_choose(parts, names_name_of(old), row.dataset);
 
     row.added_s = 0; /* an earlier row of the name is outdated */
-    if (row_is_implied(parts, row))
-        row_remove(parts, row.hash);
-    else
-        row_put(parts, row);
+    row_put(parts, row);
 }
 
 /* Returns the room that the collections and holds need to which the edit has given a name. */

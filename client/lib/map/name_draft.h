@@ -1,7 +1,8 @@
 /* name_draft.h: keeps the rows of names (base/name_rows.h) up to date in a draft of the map.
  *
- * Only name_draft_forget() drops a row whose name would mean something else without it. A new name
- * is refused instead, early enough that the collections in the map still have room for theirs. */
+ * Every name that leaves the map gets a row, which only an admin can remove. If the table is full,
+ * a new name is refused, early enough that the collections in the map still have room for theirs.
+ */
 #ifndef KHO_CLIENT_LIB_MAP_NAME_DRAFT_H
 #define KHO_CLIENT_LIB_MAP_NAME_DRAFT_H
 
@@ -23,5 +24,7 @@ void name_draft_keep_orphan(struct map_update_parts *parts, const char *ledger);
 int name_draft_adopt(struct map_update_parts *parts, const struct name_row *rows, size_t count);
 /* Works like kho_names_forget(). Returns 0, or -EALREADY if it has removed nothing. */
 int name_draft_forget(struct map_update_parts *parts, uint32_t until_s);
+/* Does the same for one name. It can also return KHO_ECOLLECTIONEXISTS. */
+int name_draft_forget_one(struct map_update_parts *parts, const char *name);
 
 #endif

@@ -105,7 +105,7 @@ struct name_owner names_owner(const struct map *map, uint64_t hash)
         owner.row.dataset = name_default_dataset(map->cluster.bytes, hash);
     const struct presence presence = presence_of(map, owner.row.dataset);
     owner.row.dataset = presence.dataset;
-    owner.is_known = has_trace || presence.has_family;
+    owner.is_known = (has_trace && owner.row.renamed != NAME_FORGOTTEN) || presence.has_family;
 
     if (owner.row.role == NAME_OWN && presence.in_use && family_is_root(presence.dataset))
         owner.row.role = NAME_FORMER;
@@ -129,7 +129,8 @@ uint64_t names_pattern_hash(const char *name)
 struct name_owner names_find(const struct map *map, const char *name)
 {
     const struct name_owner owner = names_owner(map, name_hash(name));
-    const uint64_t pattern = owner.is_known ? 0 : names_pattern_hash(name);
+    const bool is_settled = owner.is_known || owner.row.renamed == NAME_FORGOTTEN;
+    const uint64_t pattern = is_settled ? 0 : names_pattern_hash(name);
     if (pattern == 0 || name_rows_find(map->names, pattern) == map->names.count)
         return owner;
 
@@ -141,7 +142,8 @@ bool names_leads_to_root(const struct map *map, uint64_t hash, uint64_t dataset)
 {
     /* Only these bits survive every copy and distrust. A chance match merely keeps a row. */
     const uint64_t derived = name_default_dataset(map->cluster.bytes, hash);
-    if (family_same(family_line(derived), family_line(dataset)))
+    if (family_same(family_line(derived), family_line(dataset)) ||
+        name_dataset_is_reissued(dataset, derived))
         return true;
 
     for (uint32_t i = 0; i < map->collection_count; i++) {
@@ -268,7 +270,8 @@ void names_visit(const struct map *map, uint64_t dataset, kho_name_row_cb cb, vo
 {
     for (size_t i = 0; i < map->names.count; i++) {
         struct name_row row = name_row_at(map->names, i);
-        row.renamed = 0; /* an id means nothing in another cluster */
+        if (row.renamed != NAME_FORGOTTEN)
+            row.renamed = 0; /* an id means nothing in another cluster */
         if (row.role != NAME_WITHDRAWN && (dataset == 0 || family_akin(row.dataset, dataset)))
             cb(row, false, arg);
     }

@@ -10,6 +10,16 @@
 #include <internal/api/admin.h>
 #include <internal/base/name_rows.h>
 
+/* The member `renamed` in the row of a *forgotten* name. That name counts as unused, and its row
+ * has the data set of the next collection, because the name's default may be an old family's. */
+#define NAME_FORGOTTEN UINT32_MAX
+
+/* Returns true if `dataset` was chosen for a forgotten name with the default data set `derived`. */
+static inline bool name_dataset_is_reissued(uint64_t dataset, uint64_t derived)
+{
+    return dataset != derived && (uint32_t)dataset == (uint32_t)derived;
+}
+
 struct name_owner {
     struct name_row row; /* for an unused name, its `dataset` is what a new collection would get */
     bool is_known;       /* the map shows that the name, or its pattern, has been used */
@@ -19,21 +29,23 @@ struct name_owner {
     bool is_vacant;
 };
 KHO_API struct name_owner kho_map_name(const struct kho_map *map, const char *name);
+/* Does the same for the name_hash() of a name, whose pattern does not count. */
+KHO_API struct name_owner kho_map_hashed_name(const struct kho_map *map, uint64_t hash);
 
 /* How a collection comes to ask for a name. An admin's own choice has none of these flags. */
 enum name_reason {
     NAME_ARRIVES = 1, /* a restore or a mirror brings it under the name that it has elsewhere */
     NAME_FOLLOWS = 2, /* it is a mirror's copy, whose source decides what a free name means */
-    /* It is being filled. If it has been renamed elsewhere, the tool has checked that a namesake is
-       unused, which no map shows. */
+    /* It is being filled, and may join a namesake even if it has been renamed elsewhere. */
     NAME_PLANNED = 4
 };
 enum name_verdict {
     NAME_REFUSED,
     NAME_FREE,    /* the name joins the collection's family */
     NAME_RELATED, /* it is in that family already */
-    /* Two sites have each created an original under the name, and have never renamed it. Both are
-     * taken to be about the same people, so this site's family becomes part of the other. */
+    /* Two sites have each created an original under the name. If the collection gets it, this
+     * site's family becomes part of the other. No map shows whether that family is empty, so the
+     * tool must check that, or have the admin's word that both are about the same people. */
     NAME_NAMESAKE
 };
 /* Decides whether a collection of this data set may get the name. `reasons` has flags of enum
@@ -64,8 +76,11 @@ KHO_API int kho_names_adopt(struct kho *client, const struct name_row *rows, siz
 KHO_API size_t kho_map_count_outdated(const struct kho_map *map, uint32_t until_s);
 /* Removes the rows that were added up to `until_s`, except for the present and former main names of
  * the families in the map. A name also stays if a new collection would join an old family through
- * it, as through a family's first name. The call can fail like kho_collection_drop. */
-KHO_API int kho_names_forget(struct kho *client, uint32_t until_s, uint32_t deadline_ms,
-                             kho_done_cb cb, void *arg);
+ * it, as through a family's first name.
+ *
+ * If `name` is not NULL, the call instead forgets that one name, whatever it has been. It fails
+ * with KHO_ECOLLECTIONEXISTS if a collection has it. The call can fail like kho_collection_drop. */
+KHO_API int kho_names_forget(struct kho *client, const char *name, uint32_t until_s,
+                             uint32_t deadline_ms, kho_done_cb cb, void *arg);
 
 #endif

@@ -350,16 +350,12 @@ def test_a_restore_replaces_the_collection_that_a_policy_has_created(main, new, 
 
     if used:
         fill(other, name, "early")
-    if used and name == "files":
-        say("a collection that has been renamed joins no family that has records")
-        assert "drop it with --permanent" in refusal(other, name, "--take-over")
-        other.kho("collection", "drop", name, "--permanent", "--yes")
-    elif used:
+        assert "add --same-people" in refusal(other, name, "--take-over")
         say("the replaced collection did not know the erasure, and an undrop would bring it back")
-        assert "erased key, stored again: p1" in refusal(other, name, "--take-over")
-    other.restore(name, "--take-over", *["--erase-again"] * (name == "cases"))
+        assert "erased key, stored again: p1" in refusal(other, name, "--take-over", "--same-people")
+    other.restore(name, "--take-over", *["--same-people", "--erase-again"] * used)
     trash = [values(other, row["entry"]) for row in other.kho("trash", "ls", "--json").json()["trash"]]
-    assert trash == ([["", "early"]] if name == "cases" else [] if used else [["", ""]])
+    assert trash == [["", "early" * used]]
     assert (KEPT in create(other, "cases", expect=6)) == (name == "files")
     import_people(other, name, "--if-absent", expect=8)
     assert values(other, name) == ONLY_SECOND
@@ -377,8 +373,8 @@ def test_a_restore_stops_for_a_namesake_that_has_points_of_its_own(main, new):
     fill(other, "cases", "early")
     back_up(other, "--accept-new")
 
-    assert "erased key, stored again: p1" in refusal(other, "cases", "--point", "1", "--take-over")
-    other.restore("cases", "--point", "1", "--take-over", "--erase-again")
+    assert "erased key, stored again: p1" in refusal(other, "cases", "--point", "1", "--take-over", "--same-people")
+    other.restore("cases", "--point", "1", "--take-over", "--same-people", "--erase-again")
     trash = [values(other, row["entry"]) for row in other.kho("trash", "ls", "--json").json()["trash"]]
     assert (values(other, "cases"), trash) == (ONLY_SECOND, [["", "early"]])
 
@@ -525,12 +521,11 @@ def test_no_rename_gives_a_mirrors_copy_the_erasures_of_another_collection(main,
     spare.kho("collection", "drop", "cars", "--yes")
     assert KEPT in rename(spare, *words, expect=2)
 
-    say("the mirror does not repeat such a rename either, until the erasures have moved to another name")
+    say("the mirror does not repeat such a rename either, until the name is forgotten")
     rename(main, "cases", "cars")
-    assert "create cars there and rename it" in " ".join(mirror(main, spare, expect=6).text.split())
+    assert "run 'kho trash forget cars' there" in " ".join(mirror(main, spare, expect=6).text.split())
     assert values(spare, "cases") == BOTH
-    create(spare, "cars")
-    rename(spare, "cars", "vehicles")
+    spare.kho("trash", "forget", "cars", "--yes")
     mirror(main, spare)
     assert values(spare, "cars") == BOTH
     spare.kho("verify", "--deep")
@@ -602,7 +597,7 @@ def test_a_mirror_advises_only_the_steps_that_clear_its_way(main, new):
     spare = new()
     for site in main, spare:
         fill(site, "cars", "own")
-    assert "; rename it, or fence it and replace it with" in " ".join(mirror(main, spare, "cars", expect=6).text.split())
+    assert "run 'kho collection rename cars NEW' on the target" in " ".join(mirror(main, spare, "cars", expect=6).text.split())
     rename(spare, "cars", "others")
     mirror(main, spare, "cars")
 
@@ -772,12 +767,12 @@ def test_the_take_over_of_a_mirror_is_refused_if_its_copy_would_be_incomplete(ma
     erase(spare, "cases")
     spare.kho("cluster", "fence", "cases", "--yes")
 
-    replaced = collections(spare)["cases"]["id"]
-    assert "repeat those erasures in the source" in " ".join(mirror(main, spare, "--take-over", expect=6).text.split())
+    replaced, words = collections(spare)["cases"]["id"], ("--take-over", *["--same-people", "cases"] * (not related))
+    assert "repeat those erasures in the source" in " ".join(mirror(main, spare, *words, expect=6).text.split())
     assert collections(spare)["cases"]["id"] == replaced
 
     erase(main, "cases")
-    mirror(main, spare, "--take-over")
+    mirror(main, spare, *words)
     assert (collections(spare)["cases"]["state"], values(spare, "cases")) == ("mirrored", ONLY_SECOND)
 
 

@@ -118,11 +118,11 @@ def test_a_swapped_mirror_does_not_begin_beside_a_restored_copy_before_the_first
         main.kho("collection", "create", "cases")
     main.restore("cases", "--as", "cases-2")
 
-    refused = mirror(old, main, *["--take-over"] * namesake, expect=6)
+    refused = mirror(old, main, *["--take-over", "--same-people", "cases"] * namesake, expect=6)
     assert "would reach the target's restored copy cases-2" in " ".join(refused.text.split())
 
     main.kho("cluster", "fence", "cases-2", "--yes")
-    mirror(old, main, *["--take-over"] * namesake)
+    mirror(old, main, *["--take-over", "--same-people", "cases"] * namesake)
     assert values(main, "cases") == ["real", "real"]
 
 
@@ -155,30 +155,31 @@ def test_a_collection_that_a_failover_has_lost_gets_no_erasures_of_a_namesake_by
     promote(target, source, "--accept-grants", "--yes", expect=8)
     fill(target, "cases", "new", keys)
     back_up(target, "--accept-new")
-    assert "erased key, stored again: p1" in refusal(target, "cases", "--point", "1", "--take-over")
-    target.kho("restore", DIR, "cases", "--point", "1", "--take-over", "--plan", "--reinstate", *KEY)
+    joining = "cases", "--point", "1", "--take-over", "--same-people"
+    assert "erased key, stored again: p1" in refusal(target, *joining)
+    target.kho("restore", DIR, *joining, "--plan", "--reinstate", *KEY)
     target.kho("erase", "cases", "p2", "--receipt", "receipts-2")
 
     for options in ("--as", "lost"), ("--take-over",):
         text = refusal(target, "cases", "--point", "1", *options)
-        assert "--erase-again" in text and "add --reinstate, and restore this point under a new name" in text
+        assert "add --same-people" in text and "add --unrelated" in text
 
     say("the admin says that the two have the same people")
-    target.restore("cases", "--point", "1", "--as", "same", "--erase-again")
+    target.restore("cases", "--point", "1", "--as", "same", "--same-people", "--reinstate")
     assert values(target, "same", keys) == ["", "", "lost"]
 
-    say("a restore of the cluster asks too, once it would bring back both")
+    say("a restore of the cluster does not bring back both")
     target.kho("collection", "rename", "cases", "claims")
     back_up(target, "claims")
-    assert "lost with its cluster" in refusal(new())
+    rebuilt = new()
+    assert rebuilt.restore("--plan", expect=8)["cases"] == "taken"
 
     say("the admin says that they are unrelated, and the backups then keep them apart")
-    assert "choose another name with --as" in refusal(target, "cases", "--point", "1", "--reinstate")
-    target.restore("cases", "--point", "1", "--as", "lost", "--reinstate")
+    assert "choose another name with --as" in refusal(target, "cases", "--point", "1", "--unrelated")
+    target.restore("cases", "--point", "1", "--as", "lost", "--unrelated")
     target.kho("erase", "claims", "p3", "--receipt", "receipts-2")
     back_up(target)
-    rebuilt = new()
-    rebuilt.restore("--reinstate")
+    rebuilt.restore()
     for cluster in target, rebuilt:
         cluster.restore("lost", "--as", "look")
         assert values(cluster, "claims", keys) == ["new", "", ""]
@@ -186,9 +187,9 @@ def test_a_collection_that_a_failover_has_lost_gets_no_erasures_of_a_namesake_by
 
 
 def test_a_take_over_replaces_only_a_fenced_collection_or_an_empty_namesake(new):
-    def check_refused(source, target):
+    def check_refused(source, target, *words, advice="kho cluster fence cases"):
         before = values(target, "cases")
-        assert "kho cluster fence cases" in " ".join(mirror(source, target, "--take-over", expect=6).text.split())
+        assert advice in " ".join(mirror(source, target, "--take-over", *words, expect=6).text.split())
         assert values(target, "cases") == before and collections(target)["cases"]["state"] == "live"
 
     main, spare = new(), new()
@@ -196,7 +197,8 @@ def test_a_take_over_replaces_only_a_fenced_collection_or_an_empty_namesake(new)
     fill(spare, "cases", "", keys=())
 
     say("of two unrelated collections, only the empty one can be replaced")
-    check_refused(spare, main)
+    check_refused(spare, main, advice="is unrelated to the target's")
+    check_refused(spare, main, "--same-people", "cases", advice="is empty, and would replace")
     mirror(main, spare, "--take-over")
 
     say("a drill's erasure does not reach the site that is in service, even if that has had no write since")
@@ -216,9 +218,9 @@ def test_a_take_over_replaces_only_a_fenced_collection_or_an_empty_namesake(new)
     say("a new cluster replaces the promoted collection only after a fence")
     rebuilt = new()
     fill(rebuilt, "cases", "other")
-    check_refused(rebuilt, spare)
+    check_refused(rebuilt, spare, "--same-people", "cases")
     spare.kho("cluster", "fence", "cases", "--yes")
-    mirror(rebuilt, spare, "--take-over", "--reinstate")
+    mirror(rebuilt, spare, "--take-over", "--same-people", "cases", "--reinstate")
     assert values(spare, "cases") == ["other", "other"]
 
 

@@ -205,7 +205,7 @@ def test_a_restore_in_a_target_without_copies_does_not_revoke_the_key_of_the_mir
     assert values(spare, "cases") == ["real", "real"]
 
 
-@pytest.mark.parametrize("way, erases", (("release", True), ("accept", True), ("release", False)))
+@pytest.mark.parametrize("way, erases", (("release", True), ("reinstate", True), ("release", False)))
 def test_a_failback_brings_back_no_released_hold(new, way, erases):
     def holds():
         return [row["case"] for row in main.kho("hold", "ls", "--json").json()["holds"]]
@@ -229,8 +229,10 @@ def test_a_failback_brings_back_no_released_hold(new, way, erases):
 
     if way == "release":
         spare.kho("hold", "release", "closed", "--yes")
-    mirror(spare, main, *["--reinstate"] * (way == "accept"))
-    assert sorted(holds()) == ["closed"] * (way == "accept") + ["open"]
+        mirror(spare, main)
+    else:
+        assert "has released the hold" in mirror(spare, main, "--reinstate", expect=8).text
+    assert holds() == ["open"]
 
 
 def is_revoked(cluster, who):

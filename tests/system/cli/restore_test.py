@@ -246,7 +246,7 @@ def test_holds_are_restored_untouched_and_released_ones_stay_released(old, new):
     say("a hold that is released after a take-over in another cluster stays released")
     target = new()
     target.create("people")
-    assert target.restore("people", "--take-over") == {"people": "copy", first: "copy"}
+    assert target.restore("people", "--take-over", "--same-people") == {"people": "copy", first: "copy"}
     target.kho("hold", "release", "case-1", "--yes")
     assert target.restore("people", "--take-over") == {"people": "copy"} and holds(target) == []
 
@@ -544,7 +544,7 @@ def test_new_cluster_and_new_collection_do_not_become_the_latest_backup(old, new
     refused(target.back_up(expect=6), "EFOREIGN", "another cluster", "--accept-new")
     assert points() == saved
     assert target.restore(expect=8) == {"people": "taken"}
-    target.restore("people", "--take-over")
+    target.restore("people", "--take-over", "--same-people")
     check_equal(records(target, "people"), expected, "the records are back")
     target.back_up()
 
@@ -884,9 +884,9 @@ def test_a_backup_under_another_ca_joins_no_collection_that_has_records(old, new
     target.kho("collection", "create", "people", "--separator", "/")
     target.kho("put", "people", "1/name", "own")
     words = "restore", DIR, "people", *KEY, "--yes", "--no-rules"
-    assert "belongs to another collection" in target.kho(*words, "--take-over", expect=2).text
+    assert "is unrelated to another collection" in target.kho(*words, "--take-over", expect=2).text
 
-    target.kho(*words, "--as", "theirs")
+    target.kho(*words, "--as", "theirs", "--unrelated")
     target.kho("erase", "people", "1/name", "--receipt", "receipts")
     assert target.kho("get", "theirs", "1/name").text.strip() == "saved"
 
@@ -1153,12 +1153,13 @@ def test_pruning_keeps_what_exists_nowhere_else(old, new):
     other.create("people")
     other.back_up("--accept-new")
     assert prune(**later) == set()
-    other.restore("people", "--point", "3", "--take-over", "--reinstate")
+    other.restore("people", "--point", "3", "--take-over", "--same-people", "--reinstate")
     other.back_up()
     assert "people.000004.full" not in (removed := prune(expect=8, **later)), "it has the last copy of k/1"
     run(KHO, "backup", "release", DIR, "people", "--yes")
     assert removed | prune(**later) == {"people.000001.full", "people.000002.incremental", "people.000003.full",
-                                        "people.000004.full", "kho.000002.full"}
+                                        "people.000004.full", "kho.000002.full", "kho.000003.full"}
+    assert glob.glob(path(DIR, "kho.erased.*.000004.full")), "the restored ledger has replaced the saved one"
     assert "kho.policy.000001.full" in points(), "the last policy of each cluster stays"
 
 

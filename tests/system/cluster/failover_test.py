@@ -291,11 +291,10 @@ def test_a_take_over_replaces_a_namesake_but_no_unrelated_collection(small):
     spare.kho("erase", "boats", "1/name", "--accept-absent", "--receipt", "receipts")
     spare.kho("collection", "drop", "boats", "--permanent", "--yes")
     main.kho("collection", "rename", "cars", "boats")
-    refused(sync(expect=6), "ECOLLECTIONEXISTS", "create boats there and rename it")
-    spare.kho("collection", "create", "boats")
-    spare.kho("collection", "rename", "boats", "local-boats")
+    refused(sync(expect=6), "ECOLLECTIONEXISTS", "'kho trash forget boats' there")
+    spare.kho("trash", "forget", "boats", "--yes")
     sync()
-    assert user_collections(spare) == {"people": "mirrored", "boats": "mirrored", "local-cars": "live", "local-boats": "live"}
+    assert user_collections(spare) == {"people": "mirrored", "boats": "mirrored", "local-cars": "live"}
     assert set(records(spare, "boats")) == {"1/name", "2/name"}
 
     say("the namesake has passed its grant on")

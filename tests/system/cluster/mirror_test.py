@@ -205,6 +205,7 @@ def test_a_replaced_collection_of_the_old_source_cannot_take_over_the_promoted_o
     spare.kho("put", "notes", "late", "only in the spare site")
 
     main.kho("collection", "create", "restored", "--copy-of", "notes")
+    main.kho("put", "restored", "early", "only in the main site")
     main.kho("collection", "rename", "restored", "notes", "--take-over", "--yes")
     refused(main.kho("mirror", "sync", "notes", *to(spare), "--take-over", "--json", expect=6),
             "ECOLLECTIONEXISTS", "is not fenced")

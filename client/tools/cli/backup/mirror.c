@@ -138,6 +138,8 @@ static int sync_run(const struct args *args)
 {
     struct mirror_job_state state = {.once = true, .observer = terminal_observer};
     struct ops_error error;
+    if (args_flag(args, "same-people") && args->word_count == 0)
+        return report_error(OPS_EUSAGE, "--same-people needs the names of the collections");
     return job_run(&mirror_job, args, &state, &error) == 0 ? EXIT_OK : report_failure(&error);
 }
 
@@ -147,8 +149,11 @@ static const struct option_spec sync_options[] = {
      "Replace the target's collections that are not this mirror's copies. Fence them first. They "
      "go to the trash, and their names keep their grants, except outdated ones."},
     {"reinstate", NULL,
-     "Copy the records whose keys only the target has erased, if the source has stored them "
-     "since. Also copy a hold that only the target has released."},
+     "Copy the records that the command lists, whose keys only the target has erased, if the "
+     "source has stored them since."},
+    {"same-people", NULL,
+     "Declare that each COLLECTION and the target's unrelated one with its name are about the same "
+     "people, so that they share their erasures and holds."},
     {NULL, NULL, NULL},
 };
 

@@ -42,8 +42,8 @@ static bool erasures_are_accepted(const struct args *args, const struct restore_
     for (size_t i = 0; i < plan->item_count; i++)
         if (plan->items[i].at_stake > 0 && !plan->options->erase_again)
             return args_fail(args,
-                             "erasures cover live records of %s; add "
-                             "--erase-again only if receipts explain them",
+                             "erasures cover live records of %s; if receipts explain them, add "
+                             "--erase-again, which permanently erases them in this cluster",
                              restore_asked_name(plan, &plan->items[i]));
     return true;
 }
@@ -53,7 +53,7 @@ static bool erasures_are_accepted(const struct args *args, const struct restore_
 static bool is_confirmed(const struct args *args, const struct restore_plan *plan,
                          const struct restore_keys *keys)
 {
-    size_t overwritten = 0;
+    size_t overwritten = 0, reinstated = 0;
     if (restore_distrusts(plan) &&
         !confirm(args,
                  "the records of the distrusted erasures would return, and services would be "
@@ -66,8 +66,13 @@ static bool is_confirmed(const struct args *args, const struct restore_plan *pla
     if (replaces_collection(plan) && !args_flag(args, "yes") && !confirm_take_over(args, plan))
         return false;
 
-    for (size_t i = 0; i < keys->count; i++)
+    for (size_t i = 0; i < keys->count; i++) {
         overwritten += keys->keys[i].action == KEY_OVERWRITE;
+        reinstated += restore_key_is_reinstated(&keys->keys[i]);
+    }
+    if (reinstated > 0 && !confirm(args, "the restore brings back %zu erased record%s", reinstated,
+                                   plural(reinstated)))
+        return false;
 
     /* The restore of one collection asks about the policy only if it brings new rules, such as
      * grants. That of a cluster asks about any change of the policy. */
@@ -178,6 +183,8 @@ static bool options_suit(const struct args *args)
         const char *purpose;
     } scopes[] = {{"point", 2, SIZE_MAX, "needs the name of a collection"},
                   {"as", 2, SIZE_MAX, "needs the name of a collection"},
+                  {"same-people", 2, SIZE_MAX, "needs the name of a collection"},
+                  {"unrelated", 2, SIZE_MAX, "needs the name of a collection"},
                   {"take-over", 2, 2, "needs the name of a collection, and no keys"},
                   {"distrust-erasures-after", 2, 2, "needs the name of a collection, and no keys"},
                   {"trust-until", 1, 2, "is for a cluster or a collection, so name no keys"},
@@ -211,6 +218,8 @@ static int restore_command(const struct args *args)
         .erase_again = args_flag(args, "erase-again"),
         .reinstate = args_flag(args, "reinstate"),
         .accept_lost_files = args_flag(args, "accept-lost-files"),
+        .same_people = args_flag(args, "same-people"),
+        .unrelated = args_flag(args, "unrelated"),
         .take_over = args_flag(args, "take-over"),
         .keys_only = args->word_count > 2 || args_flag(args, "keys-from"),
         .proceed = proceed_until_signal,
@@ -276,7 +285,12 @@ static const struct option_spec restore_options[] = {
      "Permanently erase the records that the command lists, in this cluster's collections too, "
      "because erasures cover their keys."},
     {"reinstate", NULL,
-     "Keep the records that the command lists, although their keys were erased."},
+     "Keep or bring back the records that the command lists, although their keys were erased. With "
+     "KEYs, this reverses an erasure that was a mistake."},
+    {"same-people", NULL,
+     "Declare that the saved collection and an unrelated one with its name are about the same "
+     "people, so that they share their erasures and holds."},
+    {"unrelated", NULL, "Declare that those two are about different people, and share nothing."},
     {"accept-lost-files", NULL,
      "Proceed although files of a ledger are missing, so that erased records may return."},
     {"trust-until", "WHEN",
@@ -318,6 +332,7 @@ const struct command command_restore = {
                 "kho restore /srv/backup people --group 001099012345",
     .options = restore_options,
     .rules = OPTION_RULES({"at", OPTION_EXCLUDES, "point"},
+                          {"same-people", OPTION_EXCLUDES, "unrelated"},
                           {"trust-until", OPTION_EXCLUDES, "distrust-erasures-after"}),
     .run = restore_command,
 };

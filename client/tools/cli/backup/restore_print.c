@@ -47,14 +47,10 @@ static const struct wording item_wordings[] = {
                            "to get the records of the replaced one, name it",
                            OPS_EUNHEALTHY},
     [RESTORE_STRANDED] = {"taken",
-                          "its original's name belongs to another collection, whose erasures would "
-                          "miss this copy; name it, and add --as",
+                          "an unrelated collection has had its name or that of its original, and "
+                          "may be about the same "
+                          "people; name the collection, which brings its holds, to see the choices",
                           OPS_EUNHEALTHY},
-    [RESTORE_IGNORED] = {"taken",
-                         "its collection's name belongs to another collection, whose erasures "
-                         "would ignore this hold; restore a point of the held collection with "
-                         "--take-over, or add the hold again",
-                         OPS_EUNHEALTHY},
     [RESTORE_TAKEN] = {
         "taken", "its name belongs to another collection; name it, and add --take-over or --as",
         OPS_EUNHEALTHY}};
@@ -65,7 +61,8 @@ static const struct wording key_wordings[] = {
     [KEY_SAME] = {"same", "the collection has the value of the backup", 0},
     [KEY_KEPT] = {"kept", "the backup lacks this record of the group, and it stays", 0},
     [KEY_ABSENT] = {"absent", "the backup has no such record", KHO_ENOTFOUND},
-    [KEY_ERASED] = {"erased", "its record was erased", KHO_ENOTFOUND},
+    [KEY_ERASED] = {"erased", "its record was erased; if that was a mistake, add --reinstate",
+                    KHO_ENOTFOUND},
     [KEY_EXPIRED] = {"expired", "its retention or expiry time has passed", KHO_ENOTFOUND},
     [KEY_CHANGED] = {"changed", "it was written meanwhile; run the command again", KHO_ECHANGED}};
 
@@ -131,6 +128,8 @@ static void print_key(FILE *out, const struct restored_key *key)
         fprintf(out, "%" PRIu64 " bytes from %s replace %" PRIu64 " bytes from %s", key->saved_size,
                 plan_time(object_version_ms(key->saved.version), &saved), key->live_size,
                 plan_time(object_version_ms(key->live_version), &live));
+    if (restore_key_is_reinstated(key))
+        fputs("; this reverses its erasure", out);
     fputc('\n', out);
 }
 
@@ -258,9 +257,6 @@ void restore_print_plan(FILE *out, const struct restore_plan *plan, const struct
                 "To keep the records, use --distrust-erasures-after.\n",
                 human_count(item->at_stake, &count), plural(item->at_stake),
                 restore_asked_name(plan, item));
-        for (size_t i = 0; i < item->lost.named_count; i++)
-            fprintf(out, "Only the backup has the erasure of %s in %s.\n", item->lost.named[i].text,
-                    restore_asked_name(plan, item));
     }
 }
 
@@ -321,9 +317,10 @@ json_t *restore_json(const struct restore_plan *plan, const struct restore_keys 
 
     for (size_t i = 0; i < keys->count; i++) {
         const struct restored_key *key = &keys->keys[i];
-        json_array_append_new(records, json_pack("{s:o, s:s}", "key",
+        json_array_append_new(records, json_pack("{s:o, s:s, s:b}", "key",
                                                  text_json(key->saved.key, key->saved.key_len),
-                                                 "action", key_wordings[key->action].name));
+                                                 "action", key_wordings[key->action].name,
+                                                 "reinstated", restore_key_is_reinstated(key)));
     }
 
     json_t *json = json_pack(
@@ -397,14 +394,18 @@ int restore_report_gaps(const struct restore_plan *plan, const struct restore_ke
         code = report_undated(item, code);
     }
 
-    bool has_absent = false;
+    bool has_absent = false, has_erased = false;
     for (size_t i = 0; i < keys->count; i++) {
         const struct restored_key *key = &keys->keys[i];
         has_absent |= key->action == KEY_ABSENT;
+        has_erased |= key->action == KEY_ABSENT && key->was_erased;
         code = report_gap(plan, &key_wordings[key->action],
                           key_escape(key->saved.key, key->saved.key_len, &text), code);
     }
 
+    if (has_erased)
+        report_message("to reverse an erasure that was a mistake, choose a state before it with "
+                       "--at or --point, and add --reinstate");
     if (has_absent && !keys->groups && plan->items[0].settings.separator >= 0)
         report_message("to restore all records of a group, add --group");
     return code;

@@ -346,6 +346,38 @@ static int empty_command(const struct args *args)
     return run_connected(args, true, empty_connected);
 }
 
+static int forget_name_connected(const struct args *args, struct connection *connection)
+{
+    const char *name = args->words[0];
+    const struct kho_map map = policy_map(connection);
+    const struct name_owner owner = kho_map_name(&map, name);
+    struct ops_error error;
+    if (owner.in_use)
+        return report_error(KHO_ECOLLECTIONEXISTS,
+                            "a collection is named '%s'; rename or drop it first", name);
+    if (!owner.is_known && owner.row.renamed != NAME_FORGOTTEN)
+        return report_error(
+            KHO_ENOCOLLECTION,
+            "the cluster does not remember the name '%s', so it is free; check its spelling", name);
+
+    if (!owner.is_known)
+        report_unchanged();
+    else if (!confirm(args,
+                      "the next collection named '%s' would get none of this name's erasures and "
+                      "holds; you declare that it is about other people",
+                      name))
+        return EXIT_USAGE;
+    else if (names_forget(connection, name, 0, &error) != 0)
+        return report_failure(&error);
+
+    print_json_result(
+        json_pack("{s:i, s:b}", "forgotten", (int)owner.is_known, "changed", owner.is_known),
+        false);
+    if (owner.is_known && !args_flag(args, "json"))
+        printf("forgot the name '%s'\n", name);
+    return EXIT_OK;
+}
+
 static int forget_connected(const struct args *args, struct connection *connection)
 {
     uint64_t until_ms = 0;
@@ -365,7 +397,7 @@ static int forget_connected(const struct args *args, struct connection *connecti
                  number.text, plural(count), plural(count), clock_time(until_ms, true, &until)))
         return EXIT_USAGE;
 
-    if (names_forget(connection, until_s, &error) != 0)
+    if (names_forget(connection, NULL, until_s, &error) != 0)
         return report_failure(&error);
     print_json_result(json_pack("{s:I, s:b}", "forgotten", (json_int_t)count, "changed", count > 0),
                       false);
@@ -376,8 +408,14 @@ static int forget_connected(const struct args *args, struct connection *connecti
 
 static int forget_command(const struct args *args)
 {
-    if (!args_flag(args, "until"))
-        return report_error(OPS_EUSAGE, "give --until a time before your oldest backup and export");
+    if (args_flag(args, "until") == (args->word_count > 0))
+        return report_error(
+            OPS_EUSAGE,
+            "give either one name, or --until with a time before your oldest backup and export");
+    if (args->word_count > 0)
+        return refuse_reserved_collection(args->words[0])
+                   ? EXIT_USAGE
+                   : run_connected(args, true, forget_name_connected);
     return run_connected(args, true, forget_connected);
 }
 
@@ -426,7 +464,7 @@ const struct command command_collection_rename = {
         "The rename is atomic: a service that reads NEW switches in one step to the records of "
         "OLD. Writes in flight are rejected or end in doubt, and can be retried. Without "
         "--take-over, the collection keeps its grants. OLD keeps the collection's erasures, so "
-        "no unrelated collection can get that name again.\n\n"
+        "an unrelated collection can get that name only after 'kho trash forget'.\n\n"
         "The replica count and the separator of a collection cannot be changed. Instead, create "
         "another collection with --copy-of, stop the writers, copy the records with 'kho export "
         "--format records' and 'kho import', and rename the copy with --take-over.",
@@ -517,16 +555,20 @@ static const struct option_spec forget_options[] = {
 
 const struct command command_trash_forget = {
     .words = "trash forget",
-    .arguments = "",
-    .summary = "Forget former names and released holds, to make room for new ones.",
+    .arguments = "[NAME]",
+    .summary = "Forget a former name, or all old names and released holds.",
     .details =
+        "With NAME, frees that name for an unrelated collection, which gets none of its erasures "
+        "and holds.\n\n"
         "The cluster map remembers about 2,500 names of renamed or deleted collections and of "
-        "released holds. If it is full, it refuses new names and holds. It never forgets the first "
-        "name of a renamed collection.\n\n"
+        "released holds. If it is full, it refuses new names and holds. --until makes room, but "
+        "keeps the first "
+        "name of a renamed collection. "
         "Choose a time before your oldest backup and export. An older export could otherwise bring "
         "erased people back under a forgotten name, and an older backup a released hold or a "
         "withdrawn grant. Run the command in a mirror's source first, and then in its target.",
-    .examples = "kho trash forget --until 2027-01-31",
+    .examples = "kho trash forget poeple\n"
+                "kho trash forget --until 2027-01-31",
     .options = forget_options,
     .run = forget_command,
 };

@@ -69,8 +69,8 @@ static int owner_find(struct connection *connection, const char *name, struct na
         return ops_fail(error, KHO_ENOMAP, "%s: %s", name, ops_strerror(KHO_ENOMAP));
 
     *ret_owner = kho_map_name(&map, name);
-    const bool may_have_note =
-        !ret_owner->is_known && strlen(HEALTH_PREFIX_VACATED) + strlen(name) < HEALTH_KEY_SIZE;
+    const bool may_have_note = !ret_owner->is_known && ret_owner->row.renamed != NAME_FORGOTTEN &&
+                               strlen(HEALTH_PREFIX_VACATED) + strlen(name) < HEALTH_KEY_SIZE;
     const int rc = may_have_note ? names_find_vacancy(connection, name, &vacated, error) : 0;
     if (vacated != 0)
         *ret_owner =
@@ -93,6 +93,12 @@ static const struct kho_collection_info *family_head(const struct connection *co
             head = one;
     }
     return head;
+}
+
+static void advise_forgetting(const char *name, struct ops_error *error)
+{
+    ops_detail(error, "to free the name for unrelated records, run 'kho trash forget %s%s'",
+               shell_dashes(name), name);
 }
 
 static int refuse_owner(const struct connection *connection, const char *name,
@@ -118,6 +124,8 @@ static int refuse_owner(const struct connection *connection, const char *name,
                "if the records are of the same people, run 'kho collection create NEW --copy-of "
                "%s', import them into NEW, and rename that",
                name);
+    if (!owner->in_use)
+        advise_forgetting(name, error);
     return OPS_EUSAGE;
 }
 
@@ -145,13 +153,15 @@ int names_refuse_creation(const struct connection *connection, const char *name,
                           const struct name_owner *owner, struct ops_error *error)
 {
     const struct kho_collection_info *head = family_head(connection, owner->row.dataset);
-    return ops_fail(error, -ENOTUNIQ,
-                    "the name '%s' keeps the erasures of %s that has had it%s; choose another name "
-                    "for unrelated records, or, for the same people, run 'kho collection create %s "
-                    "--copy-of %s'",
-                    name, owner->row.role == NAME_FORMER ? "a renamed collection" : "a copy",
-                    owner->row.hash != name_hash(name) ? " with these or other numbers" : "", name,
-                    head != NULL ? head->name : name);
+    ops_fail(error, -ENOTUNIQ,
+             "the name '%s' keeps the erasures of %s that has had it%s; choose another name "
+             "for unrelated records, or, for the same people, run 'kho collection create %s "
+             "--copy-of %s'",
+             name, owner->row.role == NAME_FORMER ? "a renamed collection" : "a copy",
+             owner->row.hash != name_hash(name) ? " with these or other numbers" : "", name,
+             head != NULL ? head->name : name);
+    advise_forgetting(name, error);
+    return -ENOTUNIQ;
 }
 
 bool names_find_relative(const struct kho_map *map, const char *name,
@@ -229,6 +239,29 @@ void names_note_copy(const struct connection *connection, const char *name,
                  head->name);
 }
 
+struct collection_size names_measure_family(struct connection *connection, uint64_t dataset)
+{
+    /* A measurement may replace the map, so the names are copied first. */
+    struct kho_cluster_info info = {0};
+    struct kho_map_collection *members = NULL;
+    size_t count = 0;
+    (void)kho_cluster(connection->client, &info);
+    for (size_t i = 0; i < info.collection_count; i++)
+        if (family_akin(info.collections[i].dataset, dataset))
+            snprintf(ARRAY_PUSH(members, count)->name, sizeof members->name, "%s",
+                     info.collections[i].name);
+
+    struct collection_size total = {.records = 0};
+    for (size_t i = 0; i < count; i++) {
+        const struct collection_size size = collection_measure(connection, members[i].name);
+        total.records += size.records;
+        total.bytes += size.bytes;
+        total.partial |= size.partial;
+    }
+    free(members);
+    return total;
+}
+
 /* --- Other clusters --------------------------------------------------------------------------- */
 
 static bool lacks_any(const struct connection *connection, const struct name_row *rows,
@@ -258,10 +291,11 @@ int names_adopt(struct connection *connection, const struct name_row *rows, size
                               ops_strerror(rc));
 }
 
-int names_forget(struct connection *connection, uint32_t until_s, struct ops_error *error)
+int names_forget(struct connection *connection, const char *name, uint32_t until_s,
+                 struct ops_error *error)
 {
     struct waited_status waited = {.done = false};
-    int rc = kho_names_forget(connection->client, until_s, connection->deadline_ms,
+    int rc = kho_names_forget(connection->client, name, until_s, connection->deadline_ms,
                               waited_status_cb, &waited);
     rc = connection_await(connection, rc, &waited);
     return rc == 0 ? 0 : ops_fail(error, rc, "cannot forget the names: %s", ops_strerror(rc));

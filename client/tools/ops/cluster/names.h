@@ -8,7 +8,7 @@
 
 #include <internal/api/names.h>
 
-#include "client/tools/ops/cluster/connection.h"
+#include "client/tools/ops/cluster/collection.h"
 
 /* Fails with OPS_EUSAGE if an admin may not give the name to a collection of this data set.
  * `subject` names that collection in the message. */
@@ -33,12 +33,17 @@ int names_choose_dataset(struct connection *connection, const char *name, const 
 void names_note_copy(const struct connection *connection, const char *name,
                      const struct ops_observer *observer);
 
+/* Returns the size of all that the cluster has of the data set's family, with its trash, its holds
+ * and its ledgers. It cannot fail. */
+struct collection_size names_measure_family(struct connection *connection, uint64_t dataset);
+
 /* Adds the rows that the map lacks. It needs an admin. It fails with -EXFULL if only some fit. That
  * must not stop a restore or a mirror, but it makes them incomplete. */
 int names_adopt(struct connection *connection, const struct name_row *rows, size_t count,
                 struct ops_error *error);
 /* Removes rows like kho_names_forget(). It needs an admin. */
-int names_forget(struct connection *connection, uint32_t until_s, struct ops_error *error);
+int names_forget(struct connection *connection, const char *name, uint32_t until_s,
+                 struct ops_error *error);
 /* Adopts the names that the data set's family has in another cluster's encoded map, or all names if
  * `dataset` is 0. With `arrives`, it omits the name that a collection is about to bring itself. */
 int names_carry(struct connection *connection, const void *map, size_t len, uint64_t dataset,

@@ -242,23 +242,23 @@ static int check_erasures(struct ledger *ledger, struct connection *connection,
 {
     size_t distinct = datasets[TO] != 0 && datasets[TO] != datasets[FROM] ? 2 : 1;
     uint64_t at_stake = 0;
-    struct small_text count;
-    for (size_t i = 0; i < distinct && !rename->erase_again; i++) {
-        int rc = ledger_load(ledger, connection, datasets[i], error);
+    const char *name = rename->from;
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && i < distinct && !rename->erase_again; i++) {
+        if (i == TO && at_stake == 0)
+            name = rename->to;
+        rc = ledger_load(ledger, connection, datasets[i], error);
         if (rc == 0)
             rc = ledger_count_at_stake(ledger, connection, datasets[i], &at_stake, error);
-        if (rc != 0)
-            return rc;
-
-        if (at_stake > 0)
-            return ops_fail(
-                error, OPS_EUSAGE,
-                "the ledger would permanently erase %s record%s of '%s' or its trash, which no "
-                "erasure has deleted, so this needs --erase-again; " LEDGER_ADVICE,
-                human_count(at_stake, &count), plural(at_stake),
-                i == FROM ? rename->from : rename->to);
     }
-    return 0;
+    if (rc != 0 || at_stake == 0)
+        return rc;
+
+    struct small_text count;
+    return ops_fail(error, OPS_EUSAGE,
+                    "the ledger would permanently erase %s record%s of '%s' or its trash, which no "
+                    "erasure has deleted, so this needs --erase-again; " LEDGER_ADVICE,
+                    human_count(at_stake, &count), plural(at_stake), name);
 }
 
 /* Adds the entries of both data sets to the ledger, and applies it to the collection `name`. */
@@ -333,7 +333,7 @@ int rename_run(struct connection *connection, const struct rename *rename, struc
     const bool is_trashed = from->state == KHO_COLLECTION_TRASHED;
     const uint32_t id = from->id, replaced_id = connection_collection_id(connection, rename->to);
 
-    struct ledger ledger = {.count = 0}, merged = {.count = 0};
+    struct ledger ledger = {.lister = rename->observer}, merged = {.lister = rename->observer};
     int rc = load_former_holders(&merged, connection, datasets[FROM], rename->to, error);
     if (rc == 0)
         rc = check_revival(&merged, connection, id, rename, error);
@@ -345,9 +345,15 @@ int rename_run(struct connection *connection, const struct rename *rename, struc
         return switch_name(connection, rename, error);
     }
 
-    if (rc == 0)
+    /* One option answers all these checks, so each lists its keys even after another's refusal. */
+    struct ops_error unreported;
+    if (rc == OPS_EUSAGE)
+        (void)check_erasures(&ledger, connection, datasets, rename, &unreported);
+    else if (rc == 0)
         rc = check_erasures(&ledger, connection, datasets, rename, error);
-    if (rc == 0 && merges)
+    if (rc == OPS_EUSAGE && merges)
+        (void)check_merge(&merged, connection, datasets, rename, &unreported);
+    else if (rc == 0 && merges)
         rc = check_merge(&merged, connection, datasets, rename, error);
     ledger_add_all(&ledger, &merged);
     ledger_fini(&merged);

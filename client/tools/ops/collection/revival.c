@@ -12,8 +12,6 @@
 #include "client/tools/ops/cluster/topology.h"
 #include "client/tools/ops/identity/identity.h"
 
-enum { NAMED_MAX = 10 };
-
 /* What the owner's collection has under a key. */
 enum own_record { OWN_NONE, OWN_OTHER_VALUE, OWN_SAME_VALUE };
 
@@ -150,18 +148,15 @@ static size_t count_candidates(const struct search *search, enum own_record own)
     return count;
 }
 
-/* Adds the first keys to a refusal, and returns its status. */
+/* Lists the keys that a refusal is about, and returns its status. */
 static int name_candidates(const struct search *search, enum own_record own,
-                           struct ops_error *error)
+                           const struct rename *rename)
 {
     struct key_text text;
-    for (size_t i = 0, named = 0; i < search->count && named < NAMED_MAX; i++) {
-        const struct candidate *one = &search->candidates[i];
-        if (one->own != own)
-            continue;
-        ops_detail(error, "erased key: %s", key_escape(one->key, one->key_len, &text));
-        named++;
-    }
+    for (const struct candidate *one = search->candidates; one < search->candidates + search->count;
+         one++)
+        if (one->own == own)
+            ops_warn(rename->observer, "erased key: %s", key_escape(one->key, one->key_len, &text));
     return OPS_EUSAGE;
 }
 
@@ -184,7 +179,7 @@ static int check_consent(const struct search *search, const struct rename *renam
             ops_detail(
                 error,
                 "to keep a new registration, delete it, and store it again after the rename");
-        return name_candidates(search, OWN_NONE, error);
+        return name_candidates(search, OWN_NONE, rename);
     }
 
     /* These cannot be erased, because the entry would also suppress the new registration. No
@@ -198,7 +193,7 @@ static int check_consent(const struct search *search, const struct rename *renam
                  "values after the rename",
                  rename->from, human_count(count, &text), plural(count), search->owner,
                  rename->from);
-        return name_candidates(search, OWN_OTHER_VALUE, error);
+        return name_candidates(search, OWN_OTHER_VALUE, rename);
     }
     return 0;
 }

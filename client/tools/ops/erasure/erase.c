@@ -9,12 +9,15 @@
 #include <unistd.h>
 
 #include <internal/base/base.h>
+#include <internal/base/family.h>
 
 #include "client/tools/ops/base/directory.h"
 #include "client/tools/ops/base/escape.h"
 #include "client/tools/ops/base/key_form.h"
 #include "client/tools/ops/base/memory.h"
+#include "client/tools/ops/cluster/names.h"
 #include "client/tools/ops/cluster/reserved.h"
+#include "client/tools/ops/cluster/topology.h"
 #include "client/tools/ops/cluster/trash.h"
 #include "client/tools/ops/erasure/absence.h"
 #include "client/tools/ops/erasure/walk.h"
@@ -98,6 +101,65 @@ int erase_look_up(const struct erase *erase, bool groups, const struct kho_item 
 
 /* --- Erasing ---------------------------------------------------------------------------------- */
 
+/* Returns the collection with the erasure's name, or the last one in the trash, or NULL. */
+static const struct kho_collection_info *collection_meant(const struct erase *erase)
+{
+    const struct kho_collection_info *found =
+        connection_collection(erase->connection, erase->collection);
+    struct kho_map_collection dropped;
+    if (found == NULL && trash_find(erase->connection, erase->collection, &dropped))
+        return connection_collection(erase->connection, dropped.name);
+    return found;
+}
+
+/* Adds to a failure the commands that remove the relatives in its way: the unfinished ones for
+ * -EBUSY, and otherwise those with another separator. Returns the failure's status. */
+static int name_obstacles(const struct erase *erase)
+{
+    const struct kho_collection_info *own = collection_meant(erase);
+    const bool is_busy = erase->error->status == -EBUSY;
+    struct kho_cluster_info info = {0};
+    (void)kho_cluster(erase->connection->client, &info);
+    for (size_t i = 0; own != NULL && i < info.collection_count; i++) {
+        const struct kho_collection_info *one = &info.collections[i];
+        const bool is_trashed = one->state == KHO_COLLECTION_TRASHED;
+        const char *dashes = shell_dashes(one->name);
+        if (!family_same(one->dataset, own->dataset) ||
+            (one->kind != KHO_COLLECTION_ORDINARY && !is_trashed))
+            continue;
+
+        if (is_busy && one->state == KHO_COLLECTION_FILLING)
+            ops_detail(
+                erase->error,
+                "if nobody continues that restore, ask an admin to run 'kho collection drop %s%s'",
+                dashes, one->name);
+        else if (!is_busy && one->separator != own->separator)
+            ops_detail(erase->error, "to delete that copy, an admin runs 'kho %s %s%s'",
+                       is_trashed ? "trash empty" : "collection drop --permanent", dashes,
+                       one->name);
+    }
+    return erase->error->status;
+}
+
+/* Says how to reach the backups of a collection that the cluster lacks. */
+static int explain_missing(const struct erase *erase)
+{
+    const char *name = erase->collection;
+    struct kho_map map;
+    struct kho_map_collection relative;
+    ops_fail(erase->error, KHO_ENOCOLLECTION, "%s: %s", name, ops_strerror(KHO_ENOCOLLECTION));
+    if (topology_map(erase->connection->client, &map) && names_find_relative(&map, name, &relative))
+        ops_detail(erase->error, "erase in its relative '%s', which reaches the backups of both",
+                   relative.state == KHO_COLLECTION_TRASHED ? relative.former_name : relative.name);
+    else
+        ops_detail(erase->error,
+                   "if only backups have it, ask an admin to run 'kho collection create %s%s' with "
+                   "its former "
+                   "--separator, and then erase in that with --accept-absent",
+                   shell_dashes(name), name);
+    return KHO_ENOCOLLECTION;
+}
+
 static int explain_failure(const struct erase *erase, int status, bool has_receipt)
 {
     const char *name = erase->collection;
@@ -113,19 +175,21 @@ static int explain_failure(const struct erase *erase, int status, bool has_recei
                         "nothing was deleted, because only the nodes of a secured "
                         "cluster can sign a receipt; see 'kho help cluster init'");
     case -EXDEV:
-        return ops_fail(erase->error, OPS_EFAILED,
-                        "nothing was deleted, because '%s' has a copy with another separator, in "
-                        "which its groups cannot be found; name each key without --group, or ask "
-                        "an admin to drop that copy and remove it from the trash",
-                        name);
+        ops_fail(erase->error, OPS_EFAILED,
+                 "nothing was deleted, because '%s' has a copy with another separator, in "
+                 "which its groups cannot be found; name each key without --group, or ask "
+                 "an admin to drop that copy and remove it from the trash",
+                 name);
+        return name_obstacles(erase);
     case KHO_EHELD:
         return ops_fail(erase->error, status, "cannot erase in '%s': %s", name,
                         kho_denial(erase->connection->client));
     case -EBUSY:
-        return ops_fail(erase->error, status,
-                        "%s: the records are deleted without a receipt, because a restore is "
-                        "unfinished; run the same command after it",
-                        name);
+        ops_fail(erase->error, status,
+                 "%s: the records are deleted without a receipt, because a restore is "
+                 "unfinished; run the same command after it",
+                 name);
+        return name_obstacles(erase);
     case KHO_EQUOTA:
         return ops_fail(erase->error, status,
                         "%s: records may have been deleted without a receipt, because erasures "
@@ -136,7 +200,7 @@ static int explain_failure(const struct erase *erase, int status, bool has_recei
         /* The cause need not be a missing right. The caller adds it from kho_denial(). */
         return ops_fail(erase->error, status, "cannot erase in '%s': access denied", name);
     case KHO_ENOCOLLECTION:
-        return ops_fail(erase->error, status, "%s: %s", name, ops_strerror(status));
+        return explain_missing(erase);
     default:
         /* An erasure can simply be repeated, so a write in doubt needs no advice of its own. */
         return ops_fail(erase->error, status == KHO_EINDOUBT ? KHO_EUNAVAILABLE : status,
@@ -195,13 +259,7 @@ static int prepare(struct erase *erase, struct kho_collection_info *ret_collecti
 {
     erase->error = error;
     connection_refresh_if_missing(erase->connection, erase->collection);
-    const struct kho_collection_info *found =
-        connection_collection(erase->connection, erase->collection);
-
-    /* The records of a dropped collection can still be erased in the trash. */
-    struct kho_map_collection dropped;
-    if (found == NULL && trash_find(erase->connection, erase->collection, &dropped))
-        found = connection_collection(erase->connection, dropped.name);
+    const struct kho_collection_info *found = collection_meant(erase);
     *ret_collection = found != NULL ? *found : (struct kho_collection_info){0};
 
     /* Check the directory first, because a deletion cannot be taken back if its receipt is lost. */

@@ -17,6 +17,8 @@
 #include <internal/base/family.h>
 #include <internal/base/name_marker.h>
 
+#include "client/lib/object/key.h"
+#include "client/tools/ops/base/escape.h"
 #include "client/tools/ops/base/memory.h"
 #include "client/tools/ops/cluster/reserved.h"
 #include "client/tools/ops/cluster/topology.h"
@@ -324,7 +326,8 @@ uint64_t ledger_dataset_for(const struct connection *connection, const char *nam
     if (!topology_map(connection->client, &map))
         return 0;
 
-    const enum name_verdict verdict = kho_map_judge_name(&map, name, incoming, NAME_ARRIVES);
+    const enum name_verdict verdict =
+        kho_map_judge_name(&map, name, incoming, NAME_ARRIVES | NAME_PLANNED);
     return verdict == NAME_RELATED || verdict == NAME_NAMESAKE ? identity_dataset_of(&map, name)
                                                                : 0;
 }
@@ -698,16 +701,34 @@ static int walk_suppressed(const struct ledger *ledger, struct walk walk,
 
 /* --- Counting --------------------------------------------------------------------------------- */
 
-static void count_visit(void *count, const struct kho_result *record)
+struct counting {
+    const struct ops_observer *lister;
+    const char *name;
+    bool objects;
+    uint64_t count;
+};
+
+static void count_visit(void *arg, const struct kho_result *record)
 {
-    (void)record;
-    ++*(uint64_t *)count;
+    struct counting *counting = arg;
+    struct key_text text;
+    counting->count++;
+    if (counting->lister != NULL &&
+        (!counting->objects || object_key_is_head(record->key, record->key_len)))
+        ops_warn(counting->lister, "an erasure covers this key of %s: %s", counting->name,
+                 key_escape(record->key, record->key_len, &text));
 }
 
 int ledger_count_suppressed(const struct ledger *ledger, struct connection *connection,
                             const char *name, uint64_t *count, struct ops_error *error)
 {
-    int status = walk_suppressed(ledger, walk_for(ledger, count_visit, count), connection, name);
+    const struct kho_collection_info *collection = connection_collection(connection, name);
+    struct counting counting = {.lister = ledger->lister,
+                                .name = name,
+                                .objects = collection != NULL && collection->objects};
+    int status =
+        walk_suppressed(ledger, walk_for(ledger, count_visit, &counting), connection, name);
+    *count += counting.count;
     return status == 0
                ? 0
                : ops_fail(error, status, "cannot list '%s': %s", name, ops_strerror(status));

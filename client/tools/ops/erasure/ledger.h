@@ -49,6 +49,7 @@ struct ledger {
     /* If this is set, it is called between pages, and returns false to cancel. */
     bool (*proceed)(void *arg);
     void *arg;
+    const struct ops_observer *lister; /* if this is set, a count names each record to it */
     bool after_loss; /* ledger_apply() recompacts at once, and receipts fail until then (R16.6) */
     /* Counting and applying read only the keys and groups that ledger_locate() has found, instead
      * of listing the collection. A new entry clears this. */

@@ -170,25 +170,18 @@ static bool renews(const struct timeline *timeline, const struct sighting *last,
         !family_is_root(one->dataset))
         return false;
 
-    /* Any cluster may have a collection with the name, so another's counts only if it was saved. */
+    /* Only the same cluster continues a name. Another may have got its data set from there. */
     const uint64_t created = name_default_dataset(last->collection.cluster, name_hash(last->name));
-    if (!one->saved)
+    if (!one->saved || !same_cluster(one->collection, last->collection))
         return one->dataset == created;
+    if (last->dataset == created || name_dataset_is_reissued(one->dataset, created))
+        return false;
 
     SIGHTING_FOREACH (other, timeline)
         if (other->dataset == one->dataset && other->was_renamed &&
             same_cluster(other->collection, one->collection) && !seen_later(other, one))
             return false;
     return true;
-}
-
-/* Returns true if nothing shows that the data set was dropped after its latest sighting. */
-static bool is_lost(const struct timeline *timeline, const struct sighting *last)
-{
-    SIGHTING_FOREACH (one, timeline)
-        if (same_cluster(one->collection, last->collection) && seen_later(one, last))
-            return false;
-    return !is_trashed(last);
 }
 
 /* Returns the first sighting of the data set that directly continues another, or NULL. `last` is
@@ -210,8 +203,6 @@ static const struct sighting *successor_find(const struct timeline *timeline,
             renewed = one;
     }
 
-    if (renewed != NULL && timeline->parts_lost && is_lost(timeline, last))
-        renewed = NULL;
     return merged != NULL && !family_is_copy(merged->dataset, last->dataset) ? merged : renewed;
 }
 
@@ -231,19 +222,6 @@ uint64_t timeline_last_successor(const struct timeline *timeline, uint64_t datas
         dataset = successor;
     }
     return dataset;
-}
-
-const struct sighting *timeline_doubtful_successor(const struct timeline *timeline,
-                                                   uint64_t dataset)
-{
-    for (unsigned i = 0; i < SUCCESSORS_MAX; i++) {
-        const struct sighting *last = timeline_last_of(timeline, dataset);
-        const struct sighting *successor = successor_find(timeline, last);
-        if (successor == NULL || is_lost(timeline, last))
-            return successor;
-        dataset = successor->dataset;
-    }
-    return NULL;
 }
 
 struct datasets timeline_successors(const struct timeline *timeline,

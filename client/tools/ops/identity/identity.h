@@ -64,7 +64,6 @@ struct sighting {
 struct timeline {
     struct sighting *sightings; /* in the order of their addition */
     size_t count;
-    bool parts_lost; /* the caller may set this, so that no namesake continues a lost data set */
 };
 
 void timeline_add(struct timeline *timeline, const struct sighting *sighting);
@@ -85,15 +84,9 @@ const struct sighting *timeline_last_of(const struct timeline *timeline, uint64_
 uint64_t timeline_successor(const struct timeline *timeline, uint64_t dataset);
 /* Returns the data set that continues `dataset` today, which is usually that one itself. A data set
  * is continued by one into which a take-over has merged it. If it has vanished, it is continued by
- * the next one that was created or backed up under its last name. A rename passes nothing on. */
+ * the next one that its own cluster has created or backed up under its last name. A rename passes
+ * nothing on, and neither does a name that another cluster has used too. */
 uint64_t timeline_last_successor(const struct timeline *timeline, uint64_t dataset);
-
-/* A data set is *lost* if it was still in use when its cluster was last seen, as after a failover
- * without a copy of it. Another cluster may then give its name to the same people's records, or to
- * unrelated ones. If the way to the last successor has such a step, this returns the first point
- * after it. */
-const struct sighting *timeline_doubtful_successor(const struct timeline *timeline,
-                                                   uint64_t dataset);
 
 /* Returns the data sets whose erasures concern the records that a collection had when it was
  * sighted: the collection's own from then on, and those that continue the first of them. The

@@ -28,9 +28,11 @@ struct mirror_options {
      * is renamed. An empty list selects every LIVE collection, including future ones. */
     const char *const *names;
     struct target source, target;
-    bool once;      /* end when the copies have caught up, and do not wait long for a cluster */
-    bool reinstate; /* copy the records that are newer than erasures which the source lacks */
-    bool take_over; /* replace a collection in the target that is not this mirror's copy */
+    bool once;        /* end when the copies have caught up, and do not wait long for a cluster */
+    bool reinstate;   /* copy the records that are newer than erasures which the source lacks */
+    bool same_people; /* a namesake in the target may join its source's family, although it is used
+                       */
+    bool take_over;   /* replace a collection in the target that is not this mirror's copy */
     void (*event)(void *arg, const struct mirror_event *event);
     bool (*proceed)(void *arg); /* is called between steps, and returns false to stop the mirror */
     void *arg;

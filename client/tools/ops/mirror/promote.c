@@ -10,6 +10,8 @@
 #include <errno.h>
 #include <time.h>
 
+#include <internal/base/family.h>
+
 #include "client/tools/ops/base/escape.h"
 #include "client/tools/ops/base/memory.h"
 #include "client/tools/ops/base/text.h"
@@ -289,7 +291,16 @@ static void warn_of_hold(const struct promotion *promotion, const char *name)
         name);
 }
 
-/* Gives the holds of the promoted data sets their grants. If all copies are promoted, that includes
+/* Returns true if a copy in the data set's family is promoted. */
+static bool promotes_relative(const struct promotion *promotion, uint64_t dataset)
+{
+    for (size_t i = 0; i < promotion->copy_count; i++)
+        if (family_akin(promotion->copies[i].claim.dataset, dataset))
+            return true;
+    return false;
+}
+
+/* Gives the holds of the promoted families their grants. If all copies are promoted, that includes
  * the holds that have outlived their collections. */
 static void want_holds(struct promotion *promotion, const struct kho_policy *target,
                        const struct kho_policy *source)
@@ -300,7 +311,7 @@ static void want_holds(struct promotion *promotion, const struct kho_policy *tar
         bool is_orphan =
             promotion->options->names[0] == NULL && policy_current(source, hold->dataset) == NULL;
         if (hold->kind != KHO_COLLECTION_HOLD || hold->state != KHO_COLLECTION_LIVE ||
-            (!is_orphan && policy_current(&promotion->wanted, hold->dataset) == NULL))
+            (!is_orphan && !promotes_relative(promotion, hold->dataset)))
             continue;
 
         if (copy == NULL || copy->state != KHO_COLLECTION_LIVE) {
@@ -482,8 +493,8 @@ static void warn_of_unfinished(struct promotion *promotion, const struct kho_pol
         if (one->state != KHO_COLLECTION_FILLING)
             continue;
 
-        bool is_promoted = policy_current(&promotion->wanted, one->dataset) != NULL;
-        if (one->kind == KHO_COLLECTION_HOLD && (is_promoted || promotes_all))
+        if (one->kind == KHO_COLLECTION_HOLD &&
+            (promotes_all || promotes_relative(promotion, one->dataset)))
             warn_of_hold(promotion, one->name);
 
         /* A first copy has a reserved name, and only its state has that of the collection. */

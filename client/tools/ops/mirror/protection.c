@@ -139,6 +139,20 @@ static bool is_sealed(const struct kho_collection_info *collection)
            collection->state == KHO_COLLECTION_LIVE;
 }
 
+/* Returns true if the track maintains the holds of this data set. The first track of a family has
+ * those of the relatives that are not mirrored, because they forbid its erasures too (R14.7). */
+static bool keeps_holds_of(const struct track *track, uint64_t dataset)
+{
+    const struct mirror *mirror = track->mirror;
+    if (!family_same(dataset, track->claim.dataset) || session_find_track(mirror, dataset) != NULL)
+        return dataset == track->claim.dataset;
+
+    size_t first = 0;
+    while (!family_same(mirror->tracks[first]->claim.dataset, dataset))
+        first++;
+    return mirror->tracks[first] == track;
+}
+
 static bool is_released(const struct side *side, const struct kho_policy *previous,
                         const char *hold)
 {
@@ -155,7 +169,7 @@ static int match_releases(struct track *track, const struct kho_policy *previous
     struct mirror *mirror = track->mirror;
     for (size_t i = 0; i < mirror->target.policy.collection_count; i++) {
         const struct kho_collection_info *hold = &mirror->target.policy.collections[i];
-        if (hold->kind != KHO_COLLECTION_HOLD || hold->dataset != track->claim.dataset ||
+        if (hold->kind != KHO_COLLECTION_HOLD || !keeps_holds_of(track, hold->dataset) ||
             !is_released(&mirror->source, previous, hold->name))
             continue;
 
@@ -209,8 +223,9 @@ int protection_match_policy(struct track *track)
         /* If `source_id` is 0, the mirror has never copied this data set from the source, so it
          * leaves the grants in the target's trash alone. */
         bool dropped = is_dropped(one) && track->claim.state.source_id != 0;
-        if (one->dataset == track->claim.dataset &&
-            (dropped || is_sealed(one) || one->state == KHO_COLLECTION_MIRRORED))
+        if (is_sealed(one) ? keeps_holds_of(track, one->dataset)
+                           : one->dataset == track->claim.dataset &&
+                                 (dropped || one->state == KHO_COLLECTION_MIRRORED))
             rc = match_rules(track, outdated || dropped ? &mirror->target : &previous, one);
     }
     if (rc == 0)
@@ -236,15 +251,15 @@ int protection_match_policy(struct track *track)
 static bool hold_is_omitted(const struct track *track, const char *hold)
 {
     const struct mirror *mirror = track->mirror;
-    if (mirror->options->reinstate || !is_released(&mirror->target, &(struct kho_policy){0}, hold))
+    if (!is_released(&mirror->target, &(struct kho_policy){0}, hold))
         return false;
 
     if (!track->omits_hold)
-        ops_incomplete(mirror->options->observer,
-                       "warning: the target has released the hold %s, so it is not copied; release "
-                       "it in the source too, or run 'kho mirror sync --reinstate' to bring it "
-                       "back with all its records",
-                       hold);
+        ops_incomplete(
+            mirror->options->observer,
+            "warning: the target has released the hold %s, so it is not copied; release "
+            "it in the source too, and if its case is still open, first add a new hold there",
+            hold);
     return true;
 }
 
@@ -254,7 +269,7 @@ int protection_match_holds(struct track *track)
     bool omits = false;
     for (size_t i = 0; i < mirror->source.policy.collection_count; i++) {
         const struct kho_collection_info *hold = &mirror->source.policy.collections[i];
-        if (!is_sealed(hold) || hold->dataset != track->claim.dataset)
+        if (!is_sealed(hold) || !keeps_holds_of(track, hold->dataset))
             continue;
 
         const struct kho_collection_info *copy =

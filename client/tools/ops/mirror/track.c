@@ -19,7 +19,8 @@
 #include <internal/base/family.h>
 
 #include "client/tools/ops/base/escape.h"
-#include "client/tools/ops/cluster/collection.h"
+#include "client/tools/ops/base/text.h"
+#include "client/tools/ops/cluster/names.h"
 #include "client/tools/ops/copy/copy.h"
 #include "client/tools/ops/erasure/walk.h"
 #include "client/tools/ops/identity/identity.h"
@@ -168,11 +169,34 @@ static int check_restored_copies(const struct track *track, const struct view *v
                     family_is_root(copy->dataset) ? "collection" : "restored copy", copy->name);
 }
 
+/* Fails if a source that has never had a record would replace records, as after a restore with
+ * --accept-empty. The target may then have the only copy. */
+static int check_not_emptied(const struct track *track, const struct kho_collection_info *replaced)
+{
+    struct mirror *mirror = track->mirror;
+    const struct collection_size source =
+        collection_measure(mirror->source.remote.connection, track->name);
+    if (source.records > 0 || source.partial)
+        return 0;
+
+    struct walk walk = {.visit = ignore_record, .records_max = 1};
+    const int rc = walk_list(&walk, session_target(mirror), replaced->name);
+    if (rc != 0 || walk.records == 0)
+        return session_fail(mirror, &mirror->target, rc);
+    return ops_fail(
+        mirror->error, KHO_ECOLLECTIONEXISTS,
+        "the source's collection is empty, and would replace the target's records; check "
+        "--cluster and --to, and if they are right, first drop %s in the target",
+        replaced->name);
+}
+
 /* An empty namesake needs no fence, so it does not show that the target is out of service. */
 static int check_take_over(const struct track *track, const struct view *view,
                            const struct kho_collection_info *replaced)
 {
-    int rc = track_check_replaced(track->mirror, track->claim.dataset, replaced);
+    int rc = check_not_emptied(track, replaced);
+    if (rc == 0)
+        rc = track_check_replaced(track->mirror, track->claim.dataset, replaced);
     const bool is_unfenced = replaced->state == KHO_COLLECTION_LIVE && !replaced->fenced;
     return rc == 0 && is_unfenced ? check_restored_copies(track, view, replaced) : rc;
 }
@@ -186,6 +210,36 @@ static int refuse_foreign(const struct track *track, const struct kho_collection
                     "'kho mirror sync --take-over'",
                     family_same_line(found->dataset, track->claim.dataset) ? "" : "rename it, or ",
                     found->state == KHO_COLLECTION_LIVE ? "fence it and " : "");
+}
+
+/* Fails if the target's family of `namesake` has records or erasures, because it would become part
+ * of the source's. Only an admin knows whether both are about the same people. */
+static int check_namesake(const struct track *track, const struct view *view, uint64_t namesake)
+{
+    struct mirror *mirror = track->mirror;
+    if (mirror->options->same_people)
+        return 0;
+    const struct collection_size own = names_measure_family(session_target(mirror), namesake);
+    if (own.records == 0 && !own.partial)
+        return 0;
+
+    const struct collection_size source =
+        collection_measure(mirror->source.remote.connection, track->name);
+    const bool is_dropped = view->named == NULL;
+    const char *dashes = shell_dashes(track->name);
+    struct small_text ours, theirs;
+    return ops_fail(mirror->error, KHO_ECOLLECTIONEXISTS,
+                    "the source's collection (%s record%s) is unrelated to the target's %swith "
+                    "this name (%s record%s); "
+                    "if they are about different people, run 'kho %s %s%s%s' on the target; "
+                    "otherwise %srun 'kho mirror sync --take-over --same-people %s%s'",
+                    human_count(source.records, &theirs), plural(source.records),
+                    is_dropped ? "dropped one " : "", human_count(own.records, &ours),
+                    plural(own.records), is_dropped ? "trash forget" : "collection rename", dashes,
+                    track->name, is_dropped ? "" : " NEW",
+                    !is_dropped && view->named->state == KHO_COLLECTION_LIVE ? "fence it, and "
+                                                                             : "",
+                    dashes, track->name);
 }
 
 /* Fails if the copy could not get its name in the target (R14.13). `is_new` is false if it has had
@@ -206,13 +260,15 @@ static int check_family(const struct track *track, const struct view *view, bool
         return ops_fail(track->mirror->error, KHO_ECOLLECTIONEXISTS,
                         "the target's collection with this name is unrelated to the source's, so "
                         "not even a take-over replaces it; rename it in the target");
+    if (verdict == NAME_NAMESAKE)
+        return check_namesake(track, view, kho_map_name(&target, track->name).row.dataset);
     if (verdict != NAME_REFUSED)
         return 0;
 
     return ops_fail(track->mirror->error, KHO_ECOLLECTIONEXISTS,
                     "in the target, this name keeps the erasures of an unrelated, dropped "
-                    "collection; to move them to another name, create %s there and rename it",
-                    track->name);
+                    "collection; to free it, run 'kho trash forget %s%s' there",
+                    shell_dashes(track->name), track->name);
 }
 
 /* Fails unless the mirror may write to or replace the target's collections in `view`. If the

@@ -16,7 +16,6 @@
 /* A result lasts this many seconds, plus this multiple of the time that the check has taken. A
  * waiting mirror thus adds little load to the source, however large the collection is. */
 enum { RESULT_S = 10, RESULT_FACTOR = 20 };
-enum { NAMED_MAX = 10 };
 
 struct search {
     struct ledger known;               /* the source's entries */
@@ -26,7 +25,7 @@ struct search {
     bool reinstate;                    /* a record that is newer than its entry does not count */
     bool is_denied;                    /* the mirror has no right to store `shared` */
     uint64_t count;                    /* of the records or objects under `entries` */
-    struct key_text named[NAMED_MAX];  /* the keys of the first ones */
+    const struct ops_observer *lister; /* gets their keys, or is NULL */
     char listed[COLLECTION_NAME_SIZE]; /* the source's collection that has them */
 };
 
@@ -84,8 +83,9 @@ static bool is_suppressed(const void *arg, const struct kho_result *record)
 static void record_visit(void *arg, const struct kho_result *record)
 {
     struct search *search = arg;
-    if (search->count < NAMED_MAX)
-        key_escape(record->key, record->key_len, &search->named[search->count]);
+    struct key_text text;
+    ops_warn(search->lister, "only the target has erased this key of %s: %s", search->listed,
+             key_escape(record->key, record->key_len, &text));
     search->count++;
 }
 
@@ -119,7 +119,7 @@ static int share_entries(const struct track *track, uint32_t source_id, struct s
     const struct kho_policy *policy = &mirror->source.policy;
     const uint64_t own = track->claim.dataset;
     int rc = 0;
-    for (size_t i = 0; rc == 0 && search->count == 0 && i < policy->collection_count; i++) {
+    for (size_t i = 0; rc == 0 && i < policy->collection_count; i++) {
         const struct kho_collection_info *one = &policy->collections[i];
         if (one->kind == KHO_COLLECTION_ORDINARY && family_same(one->dataset, own) &&
             one->state != KHO_COLLECTION_FILLING && one->id != source_id)
@@ -129,7 +129,7 @@ static int share_entries(const struct track *track, uint32_t source_id, struct s
     if (rc == 0 && search->count == 0)
         rc = ledger_store(&search->shared, mirror->source.remote.connection,
                           ledger_root_of(policy, own), mirror->error);
-    search->is_denied = rc == KHO_EDENIED;
+    search->is_denied = rc == KHO_EDENIED && search->count == 0;
     return rc == KHO_EDENIED ? 0 : rc;
 }
 
@@ -142,22 +142,19 @@ int unshared_check(struct track *track, const struct kho_collection_info *source
         began_s < result->until_s)
         return 0;
 
-    struct search search = {.reinstate = mirror->options->reinstate};
+    /* Keys are personal data, so they stay out of a daemon's log. */
+    struct search search = {.reinstate = mirror->options->reinstate,
+                            .lister = mirror->options->once ? mirror->options->observer : NULL};
     int rc = find_entries(track, &search);
     if (rc == 0 && search.entries.count > 0)
         rc = find_records(track, source, &search);
-    if (rc == 0 && search.shared.count > 0 && search.count == 0)
+    if (rc == 0 && search.shared.count > 0)
         rc = share_entries(track, source->id, &search);
     ledger_fini(&search.known);
     ledger_fini(&search.entries);
     ledger_fini(&search.shared);
     if (rc != 0)
         return rc;
-
-    /* Keys are personal data, so they stay out of a daemon's log. */
-    for (size_t i = 0; mirror->options->once && i < kho_min(search.count, NAMED_MAX); i++)
-        ops_warn(mirror->options->observer, "only the target has erased this key of %s: %s",
-                 search.listed, search.named[i].text);
 
     const double ended_s = copy_now_s();
     *result =

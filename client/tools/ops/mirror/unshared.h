@@ -9,7 +9,7 @@
 #include "client/tools/ops/mirror/session.h"
 
 /* Counts those records of the track's collection `source` in track->unshared. It may have to list
- * all keys, so it keeps a recent result. In a mirror with `once`, warnings name the first keys.
+ * all keys, so it keeps a recent result. In a mirror with `once`, warnings name the keys.
  * If there are none, the source gets the entries that it lacks, if the mirror may store them.
  * Returns 0 or an error. */
 int unshared_check(struct track *track, const struct kho_collection_info *source);

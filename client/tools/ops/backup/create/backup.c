@@ -103,12 +103,17 @@ static bool is_selected(const struct backup *backup, const struct kho_collection
                     !(ordinary && collection_is_reserved(collection->name)) &&
                     !unused_copy_is_denied(backup->remote.connection, collection->dataset);
     for (size_t i = 0; !selected && options->names[i] != NULL; i++) {
-        /* The backups of a name need its erasures, even if no collection has it any more. */
+        /* A name needs its erasures and its family's holds, even if no collection has it any more.
+         */
         const char *name = options->names[i];
-        selected =
-            collection->kind == KHO_COLLECTION_LEDGER
-                ? family_reaches(collection->dataset, kho_map_name(&backup->map, name).row.dataset)
-                : collection->dataset == dataset_of(backup, name);
+        if (ordinary)
+            selected = collection->dataset == dataset_of(backup, name);
+        else if (collection->kind == KHO_COLLECTION_HOLD)
+            selected =
+                family_akin(collection->dataset, kho_map_name(&backup->map, name).row.dataset);
+        else
+            selected =
+                family_reaches(collection->dataset, kho_map_name(&backup->map, name).row.dataset);
     }
     return selected && collection_in_use(collection);
 }

@@ -17,6 +17,7 @@
 #include "client/lib/object/key.h"
 #include "client/tools/ops/backup/repository/point_check.h"
 #include "client/tools/ops/base/directory.h"
+#include "client/tools/ops/base/escape.h"
 #include "client/tools/ops/base/memory.h"
 #include "client/tools/ops/base/text.h"
 #include "client/tools/ops/cluster/reserved.h"
@@ -721,10 +722,10 @@ static void search_cb(void *arg, const struct point_block *block)
     }
 }
 
-/* Counts what the search finds, and puts the first keys into `ret_keys`, which may be NULL. */
+/* Counts what the search finds. One for newer values also lists their keys. */
 static int search_run(struct search search, const struct inventory *inventory,
                       const struct point_chain *chain, unsigned lanes, uint64_t *ret_count,
-                      struct key_text ret_keys[INVENTORY_NAMED_MAX], struct ops_error *error)
+                      struct ops_error *error)
 {
     const struct point_check check = {
         .lanes = lanes, .visit = search_cb, .arg = &search, .observer = inventory->observer};
@@ -737,8 +738,10 @@ static int search_run(struct search search, const struct inventory *inventory,
         const struct kho_result *one = &search.found[i];
         const bool is_last =
             !ledger_suppresses(&search.latest, one->key, one->key_len, one->version);
-        if (is_last && ret_keys != NULL && count < INVENTORY_NAMED_MAX)
-            key_escape(one->key, one->key_len, &ret_keys[count]);
+        struct key_text text;
+        if (rc == 0 && is_last && search.known != NULL)
+            ops_warn(inventory->observer, "erased key: %s, which %s has in the backup",
+                     key_escape(one->key, one->key_len, &text), chain->point.collection);
         count += is_last;
 
         /* A feed can repeat a record in the next point, but it counts only once. */
@@ -760,7 +763,7 @@ int inventory_count_suppressed(const struct inventory *inventory, const struct p
 {
     const struct search search = {
         .objects = objects, .ledger = ledger, .mutex = PTHREAD_MUTEX_INITIALIZER};
-    return search_run(search, inventory, chain, lanes, ret_count, NULL, error);
+    return search_run(search, inventory, chain, lanes, ret_count, error);
 }
 
 void inventory_load_known(const struct inventory *inventory, const uint8_t cluster[16],
@@ -777,11 +780,11 @@ void inventory_load_known(const struct inventory *inventory, const uint8_t clust
 
 int inventory_find_unproven(const struct inventory *inventory, const struct point_chain *chain,
                             const struct ledger *ledger, const struct ledger *known, bool objects,
-                            unsigned lanes, struct inventory_unproven *ret, struct ops_error *error)
+                            unsigned lanes, uint64_t *ret_count, struct ops_error *error)
 {
     const struct search search = {
         .objects = objects, .ledger = ledger, .known = known, .mutex = PTHREAD_MUTEX_INITIALIZER};
-    return search_run(search, inventory, chain, lanes, &ret->count, ret->keys, error);
+    return search_run(search, inventory, chain, lanes, ret_count, error);
 }
 
 uint64_t inventory_count_at_stake(const struct inventory *inventory, uint64_t dataset, bool objects,

@@ -105,17 +105,12 @@ int inventory_count_suppressed(const struct inventory *inventory, const struct p
 void inventory_load_known(const struct inventory *inventory, const uint8_t cluster[16],
                           struct ledger *known);
 
-enum { INVENTORY_NAMED_MAX = 10 };
-struct inventory_unproven {
-    uint64_t count;
-    struct key_text keys[INVENTORY_NAMED_MAX]; /* the first ones */
-};
 /* Works like inventory_count_suppressed() for the records that are newer than an erasure in
- * `ledger` which `known` lacks. Nothing proves that those are new registrations (R14.19). */
+ * `ledger` which `known` lacks. Nothing proves that those are new registrations (R14.19). It
+ * lists their keys to the observer. */
 int inventory_find_unproven(const struct inventory *inventory, const struct point_chain *chain,
                             const struct ledger *ledger, const struct ledger *known, bool objects,
-                            unsigned lanes, struct inventory_unproven *ret,
-                            struct ops_error *error);
+                            unsigned lanes, uint64_t *ret_count, struct ops_error *error);
 /* Counts the records that the data set's latest point has, although entries that suppress them were
  * saved before it. A genuine erasure would have deleted them. It reads the point's chain if there
  * are any entries, and returns 0 if that fails. `lanes` is 0 for the default. */

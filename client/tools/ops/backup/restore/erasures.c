@@ -107,6 +107,7 @@ static int count_at_stake(struct restore_plan *plan, struct restore_item *item, 
                  ? ledger_load(&item->ledger, connection, dataset, error)
                  : 0;
     item->ledger_partial &= adds == 0;
+    item->ledger.lister = plan->options->observer;
     if (item->ledger_partial)
         rc = count_forged(plan, dataset, &item->at_stake, error);
     else if (rc == 0)
@@ -206,6 +207,8 @@ static int load_ledgers(struct restore_plan *plan, struct restore_item *item, st
         note_dataset(&datasets, &count, named);
         note_successors(plan, item, &datasets, &count);
     }
+    for (size_t i = 0; i < plan->namesakes.count; i++)
+        note_dataset(&datasets, &count, plan->namesakes.ids[i]);
 
     int rc = 0;
     for (size_t i = 0; rc == 0 && i < count; i++) {
@@ -240,57 +243,6 @@ static int load_ledgers(struct restore_plan *plan, struct restore_item *item, st
     return rc;
 }
 
-/* Returns true if the target accepts some saved policy of this cluster. */
-static bool has_genuine_policy(const struct inventory *inventory, const uint8_t *cluster)
-{
-    for (size_t i = 0; i < inventory->source_count; i++) {
-        const struct policy_source *source = &inventory->sources[i];
-        if (source->refusal == NULL && memcmp(source->cluster, cluster, 16) == 0)
-            return true;
-    }
-    return false;
-}
-
-/* Fails if the records would get the erasures of a collection that may be unrelated. */
-static int check_successor(const struct restore_plan *plan, const struct restore_item *item,
-                           struct ops_error *error)
-{
-    const struct timeline *timeline = &plan->inventory.timeline;
-    const struct point *point = &item->chain.point;
-    if (item->action != RESTORE_COPY || plan->options->erase_again)
-        return 0;
-
-    /* A copy that leaves its family follows its original. */
-    const struct sighting *later = timeline_doubtful_successor(timeline, point->dataset);
-    if (later == NULL && !family_akin(item->settings.dataset, point->dataset))
-        later = timeline_doubtful_successor(
-            timeline, lost_erasures_root_of(&plan->inventory, point->dataset));
-    if (later == NULL)
-        return 0;
-
-    /* Somebody with a revoked key must not be able to block a restore by forging a backup. */
-    if (has_genuine_policy(&plan->inventory, point->cluster) &&
-        !has_genuine_policy(&plan->inventory, later->collection.cluster))
-        return 0;
-
-    /* An admin who restores into that collection joins the two on purpose, but may not know that
-     * it has had erasures. A restore of single keys names those that it leaves out. */
-    const struct connection *connection = plan->remote.connection;
-    const uint64_t named = dataset_joined(plan, item);
-    if (family_same_line(named, timeline_last_successor(timeline, point->dataset)) &&
-        (plan->options->keys_only || ledger_find(connection, named, 0) == NULL))
-        return 0;
-
-    ops_fail(error, OPS_EUSAGE,
-             "nothing was restored, because point %u of %s is of a collection that was lost with "
-             "its cluster, and another cluster has since backed up another collection as %s",
-             point->number, point->collection, later->name);
-    ops_detail(error, "if that one continues it, add --erase-again to apply its erasures too");
-    ops_detail(error, "if it is unrelated, add --reinstate, and restore this point under a new "
-                      "name with --as");
-    return OPS_EUSAGE;
-}
-
 /* Returns true if the target or a saved ledger is of another cluster than this one. */
 static bool meets_other_cluster(const struct inventory *inventory, const uint8_t cluster[16])
 {
@@ -301,10 +253,10 @@ static bool meets_other_cluster(const struct inventory *inventory, const uint8_t
     return meets;
 }
 
-/* Fails if the point's cluster has stored a key again without knowing of its erasure, as after a
- * failover that has lost that. The record may then be the erased one (R14.19). */
-static int check_proof(struct restore_plan *plan, const struct restore_item *item,
-                       struct ops_error *error)
+/* Counts the keys that the point's cluster has stored again without knowing of their erasure, as
+ * after a failover that has lost that. The record may then be the erased one (R14.19). */
+static int count_unproven(struct restore_plan *plan, struct restore_item *item,
+                          struct ops_error *error)
 {
     const struct inventory *inventory = &plan->inventory;
     const struct point *point = &item->chain.point;
@@ -314,28 +266,16 @@ static int check_proof(struct restore_plan *plan, const struct restore_item *ite
         return 0;
 
     struct ledger known = {.date_ms = item->ledger.date_ms};
-    struct inventory_unproven found = {.count = 0};
     int rc = 0;
     inventory_load_known(inventory, point->cluster, &known);
     if (memcmp(inventory->heads[0].cluster, point->cluster, sizeof point->cluster) == 0)
         rc = ledger_load(&known, connection, inventory_current(inventory, point->dataset), error);
     if (rc == 0 && ledger_count_beyond(&item->ledger, &known) > 0)
         rc = inventory_find_unproven(inventory, &item->chain, &item->ledger, &known,
-                                     item->settings.objects, connection->target.lanes, &found,
-                                     error);
+                                     item->settings.objects, connection->target.lanes,
+                                     &item->unproven, error);
     ledger_fini(&known);
-    if (rc != 0 || found.count == 0)
-        return rc;
-
-    ops_fail(
-        error, OPS_EUSAGE,
-        "nothing was restored, because point %u of %s has %" PRIu64 " erased key%s that its "
-        "cluster has stored again without knowing of the erasure; restore an earlier point, or "
-        "add --reinstate, and then erase each person who has not registered again",
-        point->number, point->collection, found.count, plural(found.count));
-    for (size_t i = 0; i < kho_min(found.count, INVENTORY_NAMED_MAX); i++)
-        ops_detail(error, "erased key: %s", found.keys[i].text);
-    return OPS_EUSAGE;
+    return rc;
 }
 
 int erasures_plan(struct restore_plan *plan, struct ops_error *error)
@@ -349,13 +289,11 @@ int erasures_plan(struct restore_plan *plan, struct ops_error *error)
         /* A missing ledger must not stop the whole restore if its collection gets no records. */
         plan->inventory.accepts_lost_files =
             plan->options->accept_lost_files || !restore_creates(item);
-        rc = check_successor(plan, item, error);
-        if (rc == 0)
-            rc = load_ledgers(plan, item, &item->ledger, error);
+        rc = load_ledgers(plan, item, &item->ledger, error);
         plan->inventory.accepts_lost_files = plan->options->accept_lost_files;
 
         if (rc == 0)
-            rc = check_proof(plan, item, error);
+            rc = count_unproven(plan, item, error);
         if (rc == 0)
             rc = judge_ledger(plan, item, error);
         item->at_stake = kho_max(item->at_stake, item->lost.older);
@@ -363,21 +301,33 @@ int erasures_plan(struct restore_plan *plan, struct ops_error *error)
     return rc;
 }
 
-static int refuse_newer(const struct restore_plan *plan, const struct restore_item *item,
-                        struct ops_error *error)
+int erasures_check_consent(const struct restore_plan *plan, struct ops_error *error)
 {
-    const struct lost_erasures *lost = &item->lost;
-    ops_fail(error, OPS_EUSAGE,
-             "nothing was restored, because the backup has erasures of %s that this cluster has "
-             "missed, and it has stored %" PRIu64 " record%s under their keys since; add "
-             "--erase-again to erase all these keys, or add %s--reinstate to keep the newer "
-             "records as new registrations",
-             restore_asked_name(plan, item), lost->newer, plural(lost->newer),
-             lost->older > 0 ? "both that and " : "");
-    for (size_t i = 0; i < lost->named_count; i++)
-        ops_detail(error, "erased key%s: %s", lost->is_newer[i] ? ", stored again" : "",
-                   lost->named[i].text);
-    return OPS_EUSAGE;
+    const struct restore_item *const end = plan->items + plan->item_count;
+    const bool is_decided = plan->options->erase_again || plan->options->reinstate;
+    for (const struct restore_item *item = plan->items; !is_decided && item < end; item++)
+        if (item->lost.newer > 0)
+            return ops_fail(
+                error, OPS_EUSAGE,
+                "nothing was restored, because the backup has erasures of %s that this cluster has "
+                "missed, and it has stored %" PRIu64 " record%s under their keys since; add "
+                "--erase-again to erase all listed keys, or add %s--reinstate to keep the newer "
+                "records as new registrations",
+                restore_asked_name(plan, item), item->lost.newer, plural(item->lost.newer),
+                item->lost.older > 0 ? "both that and " : "");
+
+    for (const struct restore_item *item = plan->items; item < end; item++)
+        if (item->unproven > 0)
+            return ops_fail(
+                error, OPS_EUSAGE,
+                "nothing was restored, because point %u of %s has %" PRIu64
+                " erased key%s that its "
+                "cluster has stored again without knowing of the erasure; restore an earlier "
+                "point, or "
+                "add --reinstate, and then erase each person who has not registered again",
+                item->chain.point.number, item->chain.point.collection, item->unproven,
+                plural(item->unproven));
+    return 0;
 }
 
 int erasures_plan_lost(struct restore_plan *plan, struct ops_error *error)
@@ -410,21 +360,13 @@ int erasures_plan_lost(struct restore_plan *plan, struct ops_error *error)
             !family_akin(saved, dataset))
             item->lost.predecessor = saved;
 
-        /* The same holds for a copy that joins a namesake, unless the timeline has both. */
-        const uint64_t saved_root = lost_erasures_root_of(&plan->inventory, saved);
-        const uint64_t root = ledger_root_of(&plan->inventory.heads[0].policy, dataset);
-        if (item->action == RESTORE_COPY && root != dataset && !family_akin(saved, dataset) &&
-            (inventory_latest(&plan->inventory, root) == NULL ||
-             timeline_last_of(&plan->inventory.timeline, saved_root) == NULL))
-            item->lost.predecessor = saved_root;
+        /* The same holds for a copy that joins a namesake. */
+        if (item->action == RESTORE_COPY && !family_is_root(dataset) &&
+            !family_akin(saved, dataset))
+            item->lost.predecessor = lost_erasures_root_of(&plan->inventory, saved);
 
-        /* The first question is whether the two collections are of the same people. */
-        rc = check_successor(plan, item, error);
-        if (rc == 0)
-            rc = lost_erasures_find(&item->lost, &plan->inventory, plan->remote.connection, dataset,
-                                    restored, options->reinstate, error);
-        if (rc == 0 && item->lost.newer > 0 && !options->erase_again && !options->reinstate)
-            rc = refuse_newer(plan, item, error);
+        rc = lost_erasures_find(&item->lost, &plan->inventory, plan->remote.connection, dataset,
+                                restored, options->reinstate, error);
         if (options->keys_only)
             item->at_stake = item->lost.older;
     }

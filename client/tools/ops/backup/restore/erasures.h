@@ -5,14 +5,17 @@
 
 #include "client/tools/ops/backup/restore/restore_plan.h"
 
-/* Loads the ledger that the restore will store for each item, and sets the item's `at_stake`.
- * Without `erase_again`, it returns OPS_EUSAGE if an item has a doubtful successor
- * (identity.h). */
+/* Loads the ledger that the restore will store for each item, and sets the item's `at_stake`. It
+ * lists the cluster's records that are at stake to the observer. */
 int erasures_plan(struct restore_plan *plan, struct ops_error *error);
 
-/* Sets `lost` in the first item of each family, and raises its `at_stake`. Returns OPS_EUSAGE if
- * the target has stored such keys again, unless `erase_again` or `reinstate` is set. */
+/* Sets `lost` in the first item of each family, and raises its `at_stake`. */
 int erasures_plan_lost(struct restore_plan *plan, struct ops_error *error);
+
+/* Returns OPS_EUSAGE if records are newer than an erasure that their cluster lacked, and no option
+ * decides on them. Call it after both functions above, which list all keys that an option affects.
+ */
+int erasures_check_consent(const struct restore_plan *plan, struct ops_error *error);
 
 /* For a plan with `keys_only`, whose item has an empty ledger. Adds the erasures that concern the
  * chain to `ledger`, except for those in the live collection's own ledgers. */

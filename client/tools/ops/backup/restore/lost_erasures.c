@@ -56,8 +56,10 @@ static int find_entries(struct lost_erasures *lost, const struct inventory *inve
 
 struct search {
     struct lost_erasures *lost;
+    const struct ops_observer *observer;
+    const char *name;    /* of the collection that is being listed */
     struct ledger above; /* entries that suppress the newer records */
-    bool objects;        /* the collection that is being listed holds objects */
+    bool objects;        /* that holds objects */
 };
 
 static bool has_entry(const void *arg, const struct kho_result *record)
@@ -84,18 +86,10 @@ static void record_visit(void *arg, const struct kho_result *record)
                          search->objects);
     }
 
-    /* Several relatives may have the key. */
     struct key_text text;
-    size_t index = 0;
-    key_escape(record->key, record->key_len, &text);
-    while (index < lost->named_count && strcmp(lost->named[index].text, text.text) != 0)
-        index++;
-    if (index == INVENTORY_NAMED_MAX)
-        return;
-
-    lost->named[index] = text;
-    lost->is_newer[index] |= !is_older;
-    lost->named_count = kho_max(lost->named_count, index + 1);
+    ops_warn(search->observer, "erased key%s: %s in %s; only the backup has its erasure",
+             is_older ? "" : ", stored again", key_escape(record->key, record->key_len, &text),
+             search->name);
 }
 
 static bool is_reached(const struct lost_erasures *lost, const struct kho_collection_info *one)
@@ -119,7 +113,7 @@ int lost_erasures_find(struct lost_erasures *lost, const struct inventory *inven
     const bool has_root = restored == root || policy_member(target, root) != NULL;
     lost->dataset = has_root ? root : family_default_root(root);
 
-    struct search search = {.lost = lost};
+    struct search search = {.lost = lost, .observer = inventory->observer};
     const struct walk walk = {.visit = record_visit,
                               .arg = &search,
                               .selects = has_entry,
@@ -128,6 +122,7 @@ int lost_erasures_find(struct lost_erasures *lost, const struct inventory *inven
     int rc = find_entries(lost, inventory, connection, root, error);
     for (size_t i = 0; rc == 0 && lost->entries.count > 0 && i < target->collection_count; i++) {
         const struct kho_collection_info *one = &target->collections[i];
+        search.name = one->name;
         search.objects = one->objects;
         if (is_reached(lost, one) && (rc = walk_list_in_lanes(walk, connection, one->name)) != 0)
             ops_fail(error, rc, "cannot list '%s': %s", one->name, ops_strerror(rc));

@@ -18,16 +18,13 @@ struct lost_erasures {
     struct ledger entries; /* the caller frees it */
     uint64_t older;        /* the target's records that they suppress */
     uint64_t newer;        /* those that it has stored under their keys since */
-    struct key_text named[INVENTORY_NAMED_MAX]; /* the first keys of both kinds */
-    bool is_newer[INVENTORY_NAMED_MAX];         /* some relative has stored that key since */
-    size_t named_count;
 };
 
 /* Returns the root of the data set's family, as far as the backup or the target shows it. */
 uint64_t lost_erasures_root_of(const struct inventory *inventory, uint64_t dataset);
-/* Finds the entries of the data set's family, and lists the target's relatives if there are any.
- * Unless `keeps_newer` is set, it adds entries that suppress the newer records too. `restored` is
- * the data set that the restore fills, or 0. */
+/* Finds the entries of the data set's family, and names the target's records under them to the
+ * observer. Unless `keeps_newer` is set, it adds entries that suppress the newer records too.
+ * `restored` is the data set that the restore fills, or 0. */
 int lost_erasures_find(struct lost_erasures *lost, const struct inventory *inventory,
                        struct connection *connection, uint64_t dataset, uint64_t restored,
                        bool keeps_newer, struct ops_error *error);

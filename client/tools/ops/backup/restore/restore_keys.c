@@ -269,7 +269,7 @@ static int ask_guard(struct restore_keys *keys, struct restored_key *first, size
     for (struct restored_key *key = first; key < first + count; key++) {
         key->guarded.key = key->saved.key;
         key->guarded.key_len = key->saved.key_len;
-        key->guarded.saved = key->saved.version;
+        key->guarded.saved = key->overruled.counter != 0 ? key->overruled : key->saved.version;
 
         /* The actions up to KEY_OVERWRITE are those that write. A changed key is checked too,
          * because an erasure may be what has changed it. */
@@ -412,6 +412,24 @@ static int load_erasures(struct restore_keys *keys, struct ops_error *error)
     return rc;
 }
 
+/* Notes the erased keys. With `reinstate`, it overrules their erasures so far, but no later one.
+ * That option answers only one refusal, and the one about missed erasures comes first. */
+static void note_erased(struct restore_keys *keys)
+{
+    const bool reinstates = keys->plan->options->reinstate && item_of(keys)->lost.newer == 0;
+    for (struct restored_key *key = keys->keys; key < keys->keys + keys->count; key++) {
+        const struct kho_version below =
+            ledger_view_erased_below(&keys->guard.view, key->saved.key, key->saved.key_len);
+        key->was_erased =
+            key->action == KEY_ERASED || (key->action == KEY_ABSENT && below.counter != 0);
+        if (key->action == KEY_ERASED && reinstates) {
+            key->action = KEY_ADD;
+            key->overruled = below;
+            key->guarded = (struct guard_key){.verdict = GUARD_UNCHECKED};
+        }
+    }
+}
+
 /* An erasure that only the backup knows has deleted nothing in this cluster. The admin must not
  * conclude from the action KEY_ERASED that such a record is gone. */
 static int warn_of_unerased(struct restore_keys *keys, struct ops_error *error)
@@ -480,8 +498,10 @@ int restore_keys_plan(struct restore_keys *keys, struct ops_error *error)
         rc = load_erasures(keys, error);
     if (rc == 0)
         rc = ask_guard(keys, keys->keys, keys->count, guard_check, error);
-    if (rc == 0)
+    if (rc == 0) {
+        note_erased(keys);
         rc = warn_of_unerased(keys, error);
+    }
 
     /* list_absent() has put the absent keys last, and they have nothing to compare. */
     for (size_t i = 0; rc == 0 && i < keys->count && keys->keys[i].action != KEY_ABSENT; i++) {

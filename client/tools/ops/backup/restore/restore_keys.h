@@ -1,7 +1,7 @@
 /* restore_keys.h: writes single records of a backup into a live collection, as new versions. It
- * never deletes a record that the backup lacks, and never brings back one that was erased. In a
- * collection of objects, each key stands for a whole object. Both the plan and the writes wait for
- * the audit collector (audit_pacer.h). */
+ * never deletes a record that the backup lacks, and brings back an erased one only with the option
+ * `reinstate`. In a collection of objects, each key stands for a whole object. Both the plan and
+ * the writes wait for the audit collector (audit_pacer.h). */
 #ifndef KHO_CLIENT_TOOLS_OPS_BACKUP_RESTORE_RESTORE_KEYS_H
 #define KHO_CLIENT_TOOLS_OPS_BACKUP_RESTORE_RESTORE_KEYS_H
 
@@ -30,6 +30,9 @@ struct restored_key {
     struct kho_version live_version; /* for KEY_OVERWRITE: the record that is replaced */
     uint64_t saved_size, live_size;  /* of the values, or of the objects */
     struct guard_key guarded;
+    bool was_erased; /* an erasure covers the key; unless the action is KEY_ERASED, it has no effect
+                      */
+    struct kho_version overruled; /* the erasures up to this version do not count; else zero */
 
     /* For an object, which is restored as a new upload. */
     struct object_head head; /* a view of `saved`, or zero */
@@ -38,6 +41,12 @@ struct restored_key {
     int upload_status;       /* the error of a chunk's write, or 0 */
     bool committed;          /* the head is written */
 };
+
+/* Returns true if the key's write reverses an erasure. */
+static inline bool restore_key_is_reinstated(const struct restored_key *key)
+{
+    return key->overruled.counter != 0 && key->action <= KEY_OVERWRITE;
+}
 
 struct restore_keys {
     /* The caller sets these, which are borrowed, and zeroes the rest. */

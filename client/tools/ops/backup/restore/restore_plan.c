@@ -32,7 +32,6 @@
 #include "client/tools/ops/cluster/names.h"
 #include "client/tools/ops/cluster/reserved.h"
 #include "client/tools/ops/cluster/rules.h"
-#include "client/tools/ops/cluster/trash.h"
 #include "client/tools/ops/cluster/unused_copy.h"
 #include "client/tools/ops/copy/copy.h"
 #include "client/tools/ops/policy/policy.h"
@@ -46,6 +45,15 @@ static const struct kho_collection_info *in_target(const struct restore_plan *pl
                                                    const char *name)
 {
     return policy_collection(&target_head(plan)->policy, name);
+}
+
+struct kho_map restore_head_map(const struct restore_plan *plan, const struct inventory_head *head)
+{
+    struct kho_map map = policy_map(plan->remote.connection);
+    const int decoded =
+        head->source != NULL ? kho_map_decode(head->source->bytes, head->source->len, &map) : 0;
+    KHO_ASSERT(decoded == 0);
+    return map;
 }
 
 /* --- The journal ------------------------------------------------------------------------------ */
@@ -308,13 +316,21 @@ static void want_grants(struct restore_plan *plan, const struct restore_item *it
                  item->name, dropped.name);
 }
 
-/* Returns true if the target has released the hold. Its trash may have been emptied since. */
-static bool is_released(const struct restore_plan *plan, const char *hold)
+/* Returns true if the target, or another cluster that is newer than `head`, has released the hold.
+ * Its trash may have been emptied since. */
+static bool is_released(const struct restore_plan *plan, const struct inventory_head *head,
+                        const char *hold)
 {
-    const struct kho_map map = policy_map(plan->remote.connection);
-    struct kho_map_collection entry;
-    return kho_map_name(&map, hold).row.role == NAME_RELEASED ||
-           trash_find(plan->remote.connection, hold, &entry);
+    for (const struct inventory_head *newer = target_head(plan); newer < head; newer++) {
+        const struct kho_map map = restore_head_map(plan, newer);
+        struct kho_map_collection one = {.id = 0};
+        for (uint32_t i = 0; i < map.collection_count && strcmp(one.former_name, hold) != 0; i++)
+            kho_map_collection(&map, i, &one);
+        if (strcmp(one.former_name, hold) == 0 ||
+            kho_map_name(&map, hold).row.role == NAME_RELEASED)
+            return true;
+    }
+    return false;
 }
 
 static bool is_original(const struct kho_collection_info *one)
@@ -334,6 +350,13 @@ static bool brings_original(const struct restore_plan *plan, uint64_t dataset)
     return false;
 }
 
+/* Returns true if the data set may arrive under the name that it has in the backup. */
+static bool may_get_name(const struct restore_plan *plan, const char *name, uint64_t dataset)
+{
+    const struct kho_map map = policy_map(plan->remote.connection);
+    return kho_map_judge_name(&map, name, dataset, NAME_ARRIVES | NAME_PLANNED) != NAME_REFUSED;
+}
+
 /* Plans a collection or a hold of a policy in the backup, under its own name. */
 static int plan_listed(struct restore_plan *plan, const struct inventory_head *head,
                        const struct kho_collection_info *listed, struct ops_error *error)
@@ -342,10 +365,16 @@ static int plan_listed(struct restore_plan *plan, const struct inventory_head *h
     bool is_hold = listed->kind == KHO_COLLECTION_HOLD;
     bool resumes = in_target(plan, RESTORE_JOURNAL) != NULL;
 
-    /* Of two clusters that have used the name, the newer one counts if it has backed it up. */
+    /* Of two clusters that have used the name, the newer one counts if it has backed it up. The
+     * admin must learn of a namesake's records that are left out. */
     struct restore_item *item = item_find(plan, listed->name);
-    if ((item != NULL && !restore_lacks_backup(item)) ||
-        (is_hold && existing == NULL && is_released(plan, listed->name)))
+    if (item != NULL && !restore_lacks_backup(item)) {
+        if (!is_hold && inventory_latest(&plan->inventory, listed->dataset) != NULL &&
+            namesake_blocks(plan, head->source, listed))
+            item_add(plan, listed->name)->action = RESTORE_STRANDED;
+        return 0;
+    }
+    if (is_hold && existing == NULL && is_released(plan, head, listed->name))
         return 0;
     item = item != NULL ? item : item_add(plan, listed->name);
     item->settings = *listed;
@@ -363,13 +392,16 @@ static int plan_listed(struct restore_plan *plan, const struct inventory_head *h
         item->action = is_hold ? RESTORE_EXISTS : RESTORE_TAKEN;
         return 0;
     }
-    if (!is_hold && !namesake_may_arrive(plan, listed->name, item->settings.dataset)) {
+    if (!is_hold && !may_get_name(plan, listed->name, item->settings.dataset)) {
         item->action = RESTORE_TAKEN;
         return 0;
     }
-    if (!is_original(&item->settings) && !brings_original(plan, item->settings.dataset) &&
-        namesake_strands(plan, item->settings.dataset)) {
-        item->action = is_hold ? RESTORE_IGNORED : RESTORE_STRANDED;
+
+    /* The restore of a single collection has asked about the namesakes already. */
+    if (plan->options->collection == NULL &&
+        (is_original(listed) || !brings_original(plan, item->settings.dataset)) &&
+        namesake_blocks(plan, head->source, listed)) {
+        item->action = RESTORE_STRANDED;
         return 0;
     }
 
@@ -413,7 +445,8 @@ static int hold_revives(struct restore_plan *plan, const struct inventory_head *
     struct point_chain chain;
     int rc = selection_of_listed(inventory, head, hold, 0, &chain, error);
     if (rc != 0 || chain.last == NULL ||
-        (joined == dataset && ledger_find(connection, dataset, 0) == NULL))
+        (joined == dataset && plan->namesakes.count == 0 &&
+         ledger_find(connection, dataset, 0) == NULL))
         return rc;
 
     struct ledger ledger = {.count = 0};
@@ -422,10 +455,12 @@ static int hold_revives(struct restore_plan *plan, const struct inventory_head *
     if (rc == 0)
         rc = inventory_count_suppressed(inventory, &chain, &ledger, hold->objects,
                                         connection->target.lanes, &saved, error);
-    if (rc == 0 && joined != dataset)
-        rc = inventory_load_ledger(inventory, joined, &ledger, error);
-    if (rc == 0)
-        rc = ledger_load(&ledger, connection, joined, error);
+    for (size_t i = 0; rc == 0 && i <= plan->namesakes.count; i++) {
+        const uint64_t other = i < plan->namesakes.count ? plan->namesakes.ids[i] : joined;
+        rc = other != dataset ? inventory_load_ledger(inventory, other, &ledger, error) : 0;
+        if (rc == 0)
+            rc = ledger_load(&ledger, connection, other, error);
+    }
     if (rc == 0)
         rc = inventory_count_suppressed(inventory, &chain, &ledger, hold->objects,
                                         connection->target.lanes, &all, error);
@@ -452,9 +487,8 @@ static int plan_missed_hold(struct restore_plan *plan, const struct inventory_he
     return 0;
 }
 
-/* Plans the holds that a head's policy has on the data set. They follow its records to `joined`,
- * which is that data set or its successor. A target that has had the data set gets only those that
- * it has missed, and none that it has released. */
+/* Plans the holds that a head's policy has on the data set's family, except for the known and the
+ * released ones. If the records move to the family of `joined`, the holds follow them. */
 static int plan_holds(struct restore_plan *plan, const struct inventory_head *head,
                       uint64_t dataset, uint64_t joined, struct ops_error *error)
 {
@@ -463,16 +497,16 @@ static int plan_holds(struct restore_plan *plan, const struct inventory_head *he
     int rc = 0;
     for (size_t i = 0; rc == 0 && i < head->policy.collection_count; i++) {
         const struct kho_collection_info *one = &head->policy.collections[i];
-        if (!family_same_line(one->dataset, dataset) || one->kind != KHO_COLLECTION_HOLD ||
+        if (!family_akin(one->dataset, dataset) || one->kind != KHO_COLLECTION_HOLD ||
             !collection_in_use(one))
             continue;
 
         const struct kho_collection_info *own = in_target(plan, one->name);
-        const bool is_known = own != NULL ? collection_in_use(own) : is_released(plan, one->name);
-        if (!has_had && joined == dataset)
-            rc = plan_listed(plan, head, one, error);
-        else if (!is_known && !KHO_MUTATION(missed_holds_omitted))
-            rc = plan_missed_hold(plan, head, one, inventory_current(inventory, joined), error);
+        const bool is_known =
+            own != NULL ? collection_in_use(own) : is_released(plan, head, one->name);
+        const uint64_t held = family_akin(joined, dataset) ? one->dataset : joined;
+        if (!is_known && !(has_had && KHO_MUTATION(missed_holds_omitted)))
+            rc = plan_missed_hold(plan, head, one, inventory_current(inventory, held), error);
     }
     return rc;
 }
@@ -747,101 +781,59 @@ static uint64_t dataset_meant(const struct restore_plan *plan)
                              plan->options->name);
 }
 
-/* Fails if the records would go under the name that their collection has passed on to another. */
-static int check_displaced(const struct restore_plan *plan, struct ops_error *error)
+/* Returns the data set in whose family the single collection is restored. An original that keeps
+ * its name takes its namesakes into its own family instead. */
+static uint64_t family_meant(const struct restore_plan *plan)
 {
-    const struct restore_options *options = plan->options;
-    const struct point_chain *chain = &plan->items[0].chain;
-    const struct sighting *renamed =
-        timeline_displaced(&plan->inventory.timeline, chain->point.dataset, options->name);
-    uint64_t named =
-        ledger_dataset_for(plan->remote.connection, options->name, dataset_meant(plan));
-    if (strcmp(options->name, options->collection) != 0 || renamed == NULL || named == 0 ||
-        family_same(named, dataset_meant(plan)))
-        return 0;
-
-    ops_fail(error, OPS_EUSAGE,
-             "nothing was restored, because point %u of %s is of the collection that was renamed "
-             "to %s, and another collection has got the name %s",
-             chain->point.number, chain->point.collection, renamed->name, options->name);
-    ops_detail(error, "to restore into the renamed collection, add '--as %s'", renamed->name);
-    ops_detail(error,
-               "to replace the present %s, restore a copy with --as, and rename it with "
-               "--take-over",
-               options->name);
-    return OPS_EUSAGE;
-}
-
-/* Fails if the backups know the name's collection in the target as another one than the point's.
- * That happens if a failover has lost a rename, after which the name was given to a new collection.
- */
-static int check_namesake(const struct restore_plan *plan, struct ops_error *error)
-{
-    const struct restore_options *options = plan->options;
-    const struct point *point = &plan->items[0].chain.point;
-    uint64_t named =
-        ledger_dataset_for(plan->remote.connection, options->name, dataset_meant(plan));
-    if (strcmp(options->name, options->collection) != 0 || named == 0 ||
-        family_same(named, point->dataset) || family_same(named, dataset_meant(plan)))
-        return 0;
-
-    /* A collection without any point may have been created only to be replaced. */
-    const struct catalog_entry *own = inventory_latest(&plan->inventory, named);
-    if (own == NULL)
-        return 0;
-
-    ops_fail(error, OPS_EUSAGE,
-             "nothing was restored, because point %u of %s is of another collection than the one "
-             "that has this name in the cluster",
-             point->number, point->collection);
-    ops_detail(error, "for the cluster's collection, restore '%s --point %u --as %s'",
-               own->collection, own->number, options->name);
-    ops_detail(error,
-               "for the other one, first rename the cluster's, or give a new name with --as");
-    return OPS_EUSAGE;
+    const uint64_t dataset = dataset_meant(plan);
+    const bool stays =
+        plan->namesakes.count == 0 ||
+        (family_is_root(dataset) && strcmp(plan->options->name, plan->options->collection) == 0);
+    return stays ? dataset : plan->namesakes.ids[0];
 }
 
 /* Fails if the name is of another family, or if the collection has been renamed since the point. */
-static int check_family(const struct restore_plan *plan, struct ops_error *error)
+static int check_family(struct restore_plan *plan, struct ops_error *error)
 {
     const struct restore_options *options = plan->options;
     struct connection *connection = plan->remote.connection;
     const uint64_t dataset = dataset_meant(plan);
     const struct kho_collection_info *current = policy_current(&target_head(plan)->policy, dataset);
+    const struct kho_collection_info *existing = in_target(plan, options->name);
     const bool keeps_name = strcmp(options->name, options->collection) == 0;
-    if (keeps_name && current != NULL && in_target(plan, options->name) == NULL)
+    if (keeps_name && current != NULL &&
+        (existing == NULL || !family_akin(existing->dataset, dataset)))
         return ops_fail(error, OPS_EUSAGE,
                         "nothing was restored, because %s was renamed to %s; add '--as %s%s', or "
                         "give the name of a copy with --as",
                         options->name, current->name, current->name,
                         options->keys_only || options->take_over ? "" : " --take-over");
+    if (namesake_settle(plan, dataset, error) != 0)
+        return error->status;
 
-    const struct kho_map before = policy_map(connection);
-    const uint64_t restored = keeps_name ? dataset : family_copy_id(dataset, 0);
-    if (!kho_map_has_room_for(&before, options->name, restored))
+    const struct kho_map map = policy_map(connection);
+    const uint64_t family = family_meant(plan);
+    const bool arrives = keeps_name && family == dataset;
+    if (!kho_map_has_room_for(&map, options->name, arrives ? dataset : family_copy_id(family, 0)))
         return ops_fail(error, -EXFULL, "nothing was restored, because %s", ops_strerror(-EXFULL));
-
-    if (!keeps_name) {
-        const uint64_t original = namesake_original(plan, options->collection, dataset);
-        const struct kho_map map = policy_map(connection);
-        return kho_map_judge_name(&map, options->name, original, 0) != NAME_REFUSED
+    if (!arrives)
+        return kho_map_judge_name(&map, options->name, family, 0) != NAME_REFUSED
                    ? 0
                    : names_refuse(connection, options->name, options->collection, error);
-    }
-    if (namesake_may_arrive(plan, options->name, dataset))
+    if (may_get_name(plan, options->name, dataset))
         return 0;
 
-    return ops_fail(error, OPS_EUSAGE,
-                    "nothing was restored, because in this cluster the name %s belongs to another "
-                    "collection than the saved one; choose another name with --as%s",
-                    options->name,
-                    in_target(plan, options->name) != NULL
-                        ? ", or, if that one is unused, drop it with --permanent"
-                        : "");
+    return ops_fail(
+        error, OPS_EUSAGE,
+        "nothing was restored, because in this cluster the name %s belongs to another "
+        "collection than the saved one; choose another name with --as, or %sfree the name with "
+        "'kho trash forget %s%s'",
+        options->name, existing != NULL ? "rename that one, and " : "", shell_dashes(options->name),
+        options->name);
 }
 
 /* Checks that the name can be given to the restored collection, or can take single records. */
-static int check_name(const struct restore_plan *plan, struct ops_error *error)
+static int check_name(struct restore_plan *plan, struct ops_error *error)
 {
     const struct restore_options *options = plan->options;
     const struct kho_collection_info *existing = in_target(plan, options->name);
@@ -851,8 +843,7 @@ static int check_name(const struct restore_plan *plan, struct ops_error *error)
                         "finish that, or choose another name with --as",
                         options->name);
 
-    if (check_displaced(plan, error) != 0 || check_namesake(plan, error) != 0 ||
-        check_family(plan, error) != 0)
+    if (check_family(plan, error) != 0)
         return error->status;
 
     /* Objects cannot go into a collection of records, or the reverse. */
@@ -910,13 +901,10 @@ static const struct kho_collection_info *
 ruler_of(const struct restore_plan *plan, const struct inventory_head *head, uint64_t dataset)
 {
     const struct kho_collection_info *current = policy_current(&head->policy, dataset);
-    struct kho_map map = policy_map(plan->remote.connection);
+    const struct kho_map map = restore_head_map(plan, head);
     struct kho_map_collection dropped;
     if (current != NULL)
         return current;
-
-    if (head->source != NULL && kho_map_decode(head->source->bytes, head->source->len, &map) != 0)
-        return NULL;
 
     /* After a permanent drop of the saved collection, the trash may still have an older one. */
     if (!identity_last_dropped(&map, dataset, &dropped) ||
@@ -940,8 +928,10 @@ static void warn_of_replaced(const struct restore_plan *plan, const struct inven
             listed->name, point->number);
 }
 
-/* Plans the grants, the holds and the cluster-wide rules that a single collection brings along. */
-static int plan_rules(struct restore_plan *plan, uint64_t dataset, struct ops_error *error)
+/* Plans the grants, the holds and the cluster-wide rules that a single collection brings along.
+ * A copy brings only the holds. */
+static int plan_rules(struct restore_plan *plan, uint64_t dataset, bool is_copy,
+                      struct ops_error *error)
 {
     const struct restore_item *item = &plan->items[0];
     const struct inventory_head *decider = inventory_decider(&plan->inventory, dataset);
@@ -949,6 +939,8 @@ static int plan_rules(struct restore_plan *plan, uint64_t dataset, struct ops_er
     const struct inventory_head *head = has_had ? saver_of(plan, dataset) : decider;
     if (head == NULL || head == target_head(plan))
         return 0;
+    if (is_copy)
+        return plan_holds(plan, head, dataset, family_meant(plan), error);
 
     /* If the target has had the collection, only its trash can show what it has withdrawn. Without
      * that, the other cluster's grants count only if the target has saved no later policy. */
@@ -997,13 +989,9 @@ static int plan_collection(struct restore_plan *plan, struct ops_error *error)
     /* Under the name that it has today, a renamed collection is no copy of itself. */
     bool is_renamed = current != NULL && strcmp(current->name, options->collection) != 0;
     bool has_present_name = is_renamed && strcmp(current->name, options->name) == 0;
-    bool is_copy = strcmp(options->name, options->collection) != 0 && !has_present_name;
-    if (!is_copy && !family_is_root(dataset) && namesake_strands(plan, dataset))
-        return ops_fail(
-            error, OPS_EUSAGE,
-            "nothing was restored, because %s is a copy, and its original's name belongs to "
-            "another collection, whose erasures would miss it; give a new name with --as",
-            options->name);
+    const uint64_t original = family_meant(plan);
+    const bool is_copy = original != dataset ||
+                         (strcmp(options->name, options->collection) != 0 && !has_present_name);
 
     int rc = 0;
     remote_staging_name(options->name, item->filled);
@@ -1022,8 +1010,6 @@ static int plan_collection(struct restore_plan *plan, struct ops_error *error)
     }
 
     /* A copy stays in its original's family, and continues the data set of its name if it can. */
-    const uint64_t original =
-        is_copy ? namesake_original(plan, options->collection, dataset) : dataset;
     const uint64_t named = ledger_dataset_for(plan->remote.connection, options->name, original);
     item->settings.dataset = !is_copy     ? dataset
                              : named != 0 ? named
@@ -1042,15 +1028,14 @@ static int plan_collection(struct restore_plan *plan, struct ops_error *error)
 
     if (listed != NULL)
         warn_of_replaced(plan, head, listed);
-    if (rc == 0 && !is_copy && decider != NULL)
-        rc = plan_rules(plan, dataset, error);
+    if (rc == 0 && decider != NULL)
+        rc = plan_rules(plan, dataset, is_copy, error);
 
     /* If the records move to a successor, their holds must protect them there. */
     const uint64_t former = inventory_current(inventory, plan->items[0].chain.point.dataset);
     const struct inventory_head *holder = saver_of(plan, former);
-    if (rc == 0 && !is_copy && holder != NULL && !family_akin(former, dataset) &&
-        namesake_strands(plan, former))
-        rc = plan_holds(plan, holder, former, dataset, error);
+    if (rc == 0 && holder != NULL && !family_akin(former, dataset))
+        rc = plan_holds(plan, holder, former, original, error);
     return rc;
 }
 
@@ -1072,10 +1057,6 @@ static int plan_open(struct restore_plan *plan, const struct target *target,
     connection_refresh(plan->remote.connection);
     plan->inventory.accepts_lost_files = options->accept_lost_files;
     rc = inventory_judge(&plan->inventory, plan->remote.connection, options->without_rules, error);
-
-    /* An admin who restores into the later collection takes both to be about the same people. */
-    plan->inventory.timeline.parts_lost =
-        options->reinstate && !options->erase_again && !options->take_over && !options->keys_only;
     if (rc == 0 && !whole)
         rc = find_chain(plan, error);
     if (rc == 0 && !whole)
@@ -1242,6 +1223,8 @@ int restore_plan_init(struct restore_plan *plan, const struct target *target,
         rc = erasures_plan_lost(plan, error);
     if (rc == 0 && !options->keys_only)
         rc = erasures_plan(plan, error);
+    if (rc == 0)
+        rc = erasures_check_consent(plan, error);
     if (rc == 0 && restore_distrusts(plan))
         distrust_review(plan);
     if (rc == 0 && !options->keys_only)
@@ -1272,6 +1255,7 @@ void restore_plan_fini(struct restore_plan *plan)
         undated_keys_fini(&plan->items[i].undated);
     }
     free(plan->items);
+    free(plan->namesakes.ids);
     policy_plan_fini(&plan->policy);
     policy_fini(&plan->wanted);
     policy_fini(&plan->later);

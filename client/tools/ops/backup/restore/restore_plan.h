@@ -28,13 +28,14 @@ struct restore_options {
     /* If this is not 0, all later points, policies and erasures are distrusted (distrust.h). */
     uint64_t trust_until_ms;
     bool plan_only;         /* the plan will not be carried out, so it takes no backup point */
-    bool erase_again;       /* the caller goes on whatever the items' `at_stake` is */
+    bool erase_again;       /* the erasures win over the records that a refusal would list */
     bool reinstate;         /* the records that a refusal would list win over their erasures */
     bool accept_lost_files; /* it goes on although a ledger is incomplete */
     /* For one collection. */
-    uint32_t point;   /* 0 for the latest */
-    const char *name; /* the name that it gets; see remote_check_name() */
-    bool take_over;   /* move a collection that has the name to the trash, instead of failing */
+    uint32_t point;              /* 0 for the latest */
+    const char *name;            /* the name that it gets; see remote_check_name() */
+    bool same_people, unrelated; /* the admin's word on its namesakes (namesake.h) */
+    bool take_over; /* move a collection that has the name to the trash, instead of failing */
     uint32_t trusted_point; /* if not 0, the erasures after this point are distrusted (R14.15) */
     bool keys_only;         /* the collection exists, and gets single records (restore_keys.h) */
     /* Returns false to cancel. Only restore_run() calls it, between blocks. */
@@ -57,8 +58,7 @@ enum restore_action {
     RESTORE_MISSING,  /* the newest policy has it, but it has no backup */
     RESTORE_UNUSED,   /* the same, but it is an unused copy (unused_copy.h), which needs none */
     RESTORE_SUCCESSOR, /* the same, but it has replaced a collection that has a backup */
-    RESTORE_STRANDED,  /* it is a copy whose original has a namesake (namesake.h) */
-    RESTORE_IGNORED,   /* it is a hold whose collection has a namesake */
+    RESTORE_STRANDED,  /* it or its original has a namesake (namesake.h) */
     RESTORE_TAKEN      /* in the target, its name belongs to another collection */
 };
 
@@ -86,6 +86,8 @@ struct restore_item {
     bool ledger_partial; /* it omits those in the target, because no collection will be filled */
     uint64_t
         at_stake; /* the records that `ledger` suppresses, although no erasure has deleted them */
+    uint64_t
+        unproven; /* the saved records that are newer than an erasure that their cluster lacked */
     struct lost_erasures lost; /* empty if an earlier item is of the same family */
     /* If erasures are distrusted: the point whose map lists the ledgers to keep. Else NULL. */
     const struct catalog_entry *trusted;
@@ -100,6 +102,7 @@ struct restore_plan {
     struct remote remote;
     struct restore_item *items; /* in the restore of one collection, that is the first */
     size_t item_count;
+    struct datasets namesakes; /* those of the first item that are about the same people */
     struct kho_policy wanted;  /* what the restore adds to the target's policy */
     struct policy_plan policy; /* the resulting changes */
     /* The first three are set if restore_distrusts(). */
@@ -120,6 +123,9 @@ struct restore_plan {
 int restore_plan_init(struct restore_plan *plan, const struct target *target,
                       const struct restore_options *options, struct ops_error *error);
 void restore_plan_fini(struct restore_plan *plan);
+
+/* Returns the map of a head. That of the target is valid until the client gets another. */
+struct kho_map restore_head_map(const struct restore_plan *plan, const struct inventory_head *head);
 
 /* Returns the name under which the admin knows the item's records. A copy's own may be new. */
 static inline const char *restore_asked_name(const struct restore_plan *plan,

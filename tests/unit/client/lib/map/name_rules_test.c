@@ -144,24 +144,18 @@ static int adopt(struct name_row row)
 
 /* --- Verdicts --------------------------------------------------------------------------------- */
 
-static void a_dropped_name_needs_a_row_only_if_something_of_its_family_remains(void **state)
+static void every_deleted_name_leaves_a_row(void **state)
 {
     (void)state;
     assert_int_equal(judge("people", CARS, 0), NAME_FREE);
     assert_int_equal(create("people"), 0);
     const uint64_t dataset = draft.collections[0].dataset;
     delete_last();
-    assert_int_equal(map.names.count, 0);
-
-    assert_int_equal(create("people"), 0);
-    add("kho.erased.1", dataset, KHO_COLLECTION_LEDGER);
-    draft.collections[0] = draft.collections[1];
-    delete_last();
 
     assert_int_equal(map.names.count, 1);
     assert_int_equal(judge("people", CARS, 0), NAME_REFUSED);
     assert_int_equal(create("people"), 0);
-    assert_int_equal(draft.collections[1].dataset, dataset);
+    assert_int_equal(draft.collections[0].dataset, dataset);
 }
 
 static void only_a_relative_gets_a_name_in_use_or_a_former_one(void **state)
@@ -452,6 +446,31 @@ static void an_admin_can_forget_old_names_but_no_main_name_of_a_present_family(v
     assert_int_equal(try_add("boats", 0, KHO_COLLECTION_ORDINARY), 0);
 }
 
+static void a_forgotten_name_begins_another_family(void **state)
+{
+    (void)state;
+    assert_int_equal(create("cases-1"), 0);
+    const uint64_t first = draft.collections[0].dataset;
+    assert_int_equal(name_draft_forget_one(&draft, "cases-1"), KHO_ECOLLECTIONEXISTS);
+    rename_to(&draft.collections[0], "old");
+    assert_int_equal(name_draft_forget_one(&draft, "cases-1"), 0);
+    commit();
+    assert_int_equal(name_draft_forget_one(&draft, "cases-1"), -EALREADY);
+    assert_int_equal(judge("cases-1", CARS, 0), NAME_FREE);
+
+    /* Without its row, the name would lead to the first family again. */
+    delete_last();
+    (void)name_draft_forget(&draft, UINT32_MAX);
+    commit();
+    assert_int_equal(create("cases-1"), 0);
+    const uint64_t second = draft.collections[0].dataset;
+    assert_true(family_is_root(second) && !family_akin(second, first));
+
+    delete_last();
+    assert_int_equal(owner_of("cases-1").row.dataset, second);
+    assert_int_equal(judge("cases-1", first, 0), NAME_REFUSED);
+}
+
 /* --- Names that lead back to a family --------------------------------------------------------- */
 
 static void forget_all(void)
@@ -588,7 +607,7 @@ static void adoptions_into_a_full_table_displace_nothing_and_come_to_an_end(void
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(a_dropped_name_needs_a_row_only_if_something_of_its_family_remains),
+        TEST(every_deleted_name_leaves_a_row),
         TEST(only_a_relative_gets_a_name_in_use_or_a_former_one),
         TEST(namesakes_are_originals_that_were_never_renamed),
         TEST(a_mirror_follows_its_source_unless_erasures_would_lose_their_name),
@@ -603,6 +622,8 @@ int main(void)
         TEST(a_full_table_refuses_new_names_but_no_drop_and_no_release),
         TEST(nightly_trials_never_fill_the_table_and_keep_their_names),
         TEST(an_admin_can_forget_old_names_but_no_main_name_of_a_present_family),
+
+        TEST(a_forgotten_name_begins_another_family),
         TEST(the_first_name_of_a_family_is_never_forgotten),
         TEST(no_pattern_replaces_the_row_of_a_first_name),
         TEST(a_name_is_not_forgotten_while_the_trash_or_a_ledger_gives_it_to_a_root),

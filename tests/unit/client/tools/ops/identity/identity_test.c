@@ -96,6 +96,15 @@ static void a_vanished_collection_passes_its_name_on_in_one_direction(void **sta
     assert_successors(&new, 0);
 }
 
+static void no_other_cluster_continues_a_name(void **state)
+{
+    (void)state;
+    saved(10, 1, "cases", FIRST);
+    cluster[0] = 1;
+    saved(30, 2, "cases", SECOND);
+    assert_int_equal(timeline_last_successor(&timeline, FIRST), FIRST);
+}
+
 static void a_take_over_merges_data_sets_but_a_copy_leaves_its_own(void **state)
 {
     (void)state;
@@ -260,6 +269,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_teardown(a_rename_passes_nothing_on, reset),
         cmocka_unit_test_teardown(a_vanished_collection_passes_its_name_on_in_one_direction, reset),
+        cmocka_unit_test_teardown(no_other_cluster_continues_a_name, reset),
         cmocka_unit_test_teardown(a_take_over_merges_data_sets_but_a_copy_leaves_its_own, reset),
         cmocka_unit_test_teardown(a_copy_that_gets_a_name_of_its_original_is_found, reset),
         cmocka_unit_test_teardown(a_copy_that_had_the_name_earlier_does_not_count, reset),

@@ -1,0 +1,198 @@
+"""kho never decides by itself that two collections with records are about the same people. A name stays in its family until an
+admin frees it, and whoever names a collection gets the holds of its whole family."""
+
+import re
+
+import pytest
+
+from copies import collections, promote
+from family_test import BOTH, KEPT, ONLY_SECOND, create, erase, main, rename  # noqa: F401 (fixtures)
+from harness import say
+from identity_test import back_up, fill, ledgers, mirror, refusal, values
+from restore_test import KEY, ca, holds, new  # noqa: F401 (fixtures)
+
+
+def text(result):
+    return " ".join(result.text.split())
+
+
+def trash(cluster):
+    return [values(cluster, row["entry"]) for row in cluster.kho("trash", "ls", "--json").json()["trash"]]
+
+
+def test_a_failback_leaves_an_unrelated_namesake_alone(main, new):
+    spare = new()
+    fill(spare, "cases", "other", ["p1", "p2", "p3"])
+    erase(spare, "cases")
+    main.kho("cluster", "fence", "--yes")
+
+    refused = text(mirror(spare, main, "--take-over", expect=6))
+    assert "collection (3 records) is unrelated to the target's with this name (2 records)" in refused
+    assert "needs the names" in mirror(spare, main, "--take-over", "--same-people", expect=2).text
+    assert (values(main, "cases"), ledgers(main)) == (BOTH, [])
+
+    say("the way for different people")
+    main.kho(*re.search(r"'kho (.*?)'", refused)[1].replace("NEW", "own").split())
+    mirror(spare, main, "--take-over")
+    main.restore("own", "--as", "look")
+    assert [values(main, name) for name in ("own", "look", "cases")] == [BOTH, BOTH, ["", "other"]]
+
+
+@pytest.mark.parametrize("same", (True, False))
+def test_a_mirror_asks_about_a_namesake_in_the_trash(main, new, same):
+    spare = new()
+    fill(spare, "cases", "other")
+    spare.kho("collection", "drop", "cases", "--yes")
+    erase(main, "cases")
+
+    assert "'kho trash forget cases'" in text(mirror(main, spare, expect=6))
+    if not same:
+        spare.kho("trash", "forget", "cases", "--yes")
+    mirror(main, spare, *["--take-over", "--same-people", "cases"] * same)
+    assert (values(spare, "cases"), trash(spare)) == (ONLY_SECOND, [["" if same else "other", "other"]])
+
+
+def test_an_empty_source_replaces_no_records(main, new):
+    spare = new()
+    mirror(main, spare)
+    promote(spare, main, "--accept-grants", "--yes")
+    spare.kho("collection", "drop", "cases", "--yes")
+    create(spare, "cases")
+    main.kho("cluster", "fence", "--yes")
+
+    assert "is empty, and would replace the target's records" in text(mirror(spare, main, "--take-over", expect=6))
+    assert values(main, "cases") == BOTH
+    main.kho("collection", "drop", "cases", "--yes")
+    mirror(spare, main, "--take-over")
+    assert values(main, "cases") == ["", ""]
+
+
+def test_a_restore_asks_about_a_namesake_that_has_records(main, new):
+    other = new()
+    fill(other, "cases", "other", ["p1", "p2", "p3"])
+    for words in ("--take-over",), ("--as", "look"), ("p1",), ("--take-over", "--unrelated"), ("--take-over", "--erase-again"):
+        refused = refusal(other, "cases", *words)
+        assert "(2 records) is unrelated to another collection that has had its name (3 records in this cluster)" in refused
+
+    other.restore("cases", "--as", "same", "--same-people")
+    other.restore("cases", "--as", "apart", "--unrelated")
+    erase(other, "cases")
+    assert (values(other, "same"), values(other, "apart")) == (ONLY_SECOND, BOTH)
+
+    say("the saved collection gets its name once that is free")
+    rename(other, "cases", "own")
+    assert "'kho trash forget cases'" in refusal(other, "cases")
+    other.kho("trash", "forget", "cases", "--yes")
+    other.restore("cases")
+    erase(other, "cases", "p2")
+    assert [values(other, name) for name in ("cases", "apart", "own")] == [["real", ""], ["real", ""], ["", "other"]]
+
+
+def test_a_later_namesake_in_the_backup_hides_no_collection_and_its_erasures_count_on_request(main, new):
+    main.kho("hold", "add", "appeal", "cases", "p1")
+    back_up(main)
+    main.kho("cluster", "fence", "--yes")
+    other, rebuilt = new(), new()
+    fill(other, "cases", "other")
+    erase(other, "cases")
+    back_up(other, "--accept-new")
+
+    assert "cases would not be restored" in text(rebuilt.kho("restore", "backup", *KEY, "--plan", expect=8))
+    assert "--same-people" in refusal(rebuilt, "cases", "--point", "2")
+    actions = rebuilt.restore("cases", "--point", "2", "--same-people", expect=8)
+    assert (sorted(actions.values()), values(rebuilt, "cases")) == (["copy", "erased"], ONLY_SECOND)
+
+
+def test_a_refusal_lists_every_key_that_its_option_affects(main, new):
+    keys = ["k%d" % number for number in range(12)]
+    fill(main, "cases", "real", keys)
+    back_up(main)
+    spare = new()
+    spare.restore()
+    main.kho("erase", "cases", *keys, "--receipt", "receipts")
+    back_up(main)
+    fill(spare, "cases", "again", keys[:1])
+
+    listed = re.findall(r"erased key(?:, stored again)?: (\w+) in cases", refusal(spare, "cases", "--as", "look"))
+    assert sorted(listed) == sorted(keys)
+
+
+def test_a_deleted_name_stays_in_its_family_without_any_erasure(main):
+    fill(main, "reload", "real")
+    main.kho("collection", "drop", "cases", "--permanent", "--yes")
+    assert KEPT in rename(main, "reload", "cases", expect=2)
+
+    say("even after the admin has freed the name, no restore ignores its erasures unasked")
+    main.kho("trash", "forget", "cases", "--yes")
+    rename(main, "reload", "cases")
+    back_up(main, "--accept-new")
+    erase(main, "cases")
+    assert "--same-people" in refusal(main, "cases", "--point", "1", "--as", "before")
+    main.restore("cases", "--point", "1", "--as", "before", "--same-people")
+    assert values(main, "before") == ONLY_SECOND
+    erase(main, "cases", "p2")
+    assert values(main, "before") == ["", ""]
+
+
+def test_a_new_year_begins_under_a_forgotten_name(main, new):
+    main.kho("trash", "forget", "cases", "--yes", expect=6)
+    main.kho("trash", "forget", "csaes", "--yes", expect=7)
+    rename(main, "cases", "cases-2026")
+    assert "'kho trash forget cases'" in create(main, "cases", expect=6)
+    main.kho("trash", "forget", "cases", expect=2)
+    assert [main.kho("trash", "forget", "cases", "--yes", "--json").json()["changed"] for _ in range(2)] == [True, False]
+
+    fill(main, "cases", "new")
+    erase(main, "cases")
+    erase(main, "cases-2026", "p2")
+    back_up(main, "--accept-new")
+    assert "cases was renamed to cases-2026" in refusal(main, "cases", "--point", "1", "--take-over")
+    other = new()
+    other.restore()
+    for cluster in main, other:
+        assert (values(cluster, "cases"), values(cluster, "cases-2026")) == (["", "new"], ["real", ""])
+
+
+def test_a_mistyped_name_can_be_used_again(main):
+    fill(main, "drafts", "draft")
+    for names in ("cases", "cars"), ("cars", "cases"):
+        rename(main, *names)
+    main.kho(*re.search(r"'kho (trash forget.*?)'", rename(main, "drafts", "cars", expect=2))[1].split(), "--yes")
+    rename(main, "drafts", "cars")
+    erase(main, "cars")
+    assert (values(main, "cars"), values(main, "cases")) == (["", "draft"], BOTH)
+
+
+def test_a_named_collection_brings_the_hold_of_its_dropped_copy(main, new, ca):
+    main.restore("cases", "--as", "december")
+    main.kho("hold", "add", "appeal", "december", "p2")
+    main.kho("collection", "drop", "december", "--permanent", "--yes")
+    ca.issue("service", "mirror")
+    for job in "backup", "mirror":
+        main.grant(job, "cases", "list", job)
+    hold, = holds(main)
+
+    main.kho("backup", "create", "named", "cases", *KEY, who="service/backup")
+    restored, trial, spare = new(), new(), new()
+    restored.kho("restore", "named", "cases", *KEY, "--yes")
+    trial.kho("restore", "named", "cases", "--as", "look", *KEY, "--yes")
+    mirror(main, spare, "cases", who="service/mirror")
+    promote(spare, main, "cases", "--accept-grants", "--yes")
+    for cluster, name in (restored, "cases"), (trial, "look"), (spare, "cases"):
+        assert values(cluster, hold) == ONLY_SECOND
+        assert "case 'appeal'" in erase(cluster, name, "p2", expect=6)
+
+    say("its release returns with a failback")
+    spare.kho("hold", "release", "appeal", "--yes")
+    main.kho("cluster", "fence", "--yes")
+    mirror(spare, main, "cases", "--take-over")
+    assert (holds(main), collections(main)["cases"]["state"]) == ([], "mirrored")
+
+
+def test_a_promotion_reports_the_missing_hold_of_a_copy(main, new):
+    spare = new()
+    main.restore("cases", "--as", "december")
+    main.kho("hold", "add", "appeal", "december", "p2")
+    mirror(main, spare, "cases")
+    spare.kho("hold", "release", "appeal", "--yes")
+    assert "was not copied completely" in text(promote(spare, main, "cases", "--accept-grants", "--yes", expect=8))
