@@ -50,7 +50,9 @@ def put(client, collection, key, value, number):
 @functools.cache
 def old_binding(old):
     """Loads an earlier release's Python binding from its build directory, because today's library refuses its nodes."""
-    spec = importlib.util.spec_from_file_location("old_kho", old + "/source/client/bindings/python/src/kho/__init__.py")
+    with open(old + "/CMakeCache.txt") as cache:
+        source = re.search(r"^CMAKE_HOME_DIRECTORY:\w+=(.*)", cache.read(), re.M)[1]
+    spec = importlib.util.spec_from_file_location("old_kho", source + "/client/bindings/python/src/kho/__init__.py")
     sys.modules[spec.name] = importlib.util.module_from_spec(spec)
     spec.loader.exec_module(sys.modules[spec.name])
     return sys.modules[spec.name]

@@ -7,7 +7,7 @@ Settings:
     jobs=8         how many run at once; a sequence mostly waits, and keeps a core busy for a seventh of its time
     steps=30       their length
     seed=N         the seed of the first sequence, from which the others count upward; 0 selects a new one
-    old=DIRECTORY  is the build of release 0.5.0, on which every third sequence of slips then begins, and also a replay
+    old=DIRECTORY  is the build of the last release, on which every third sequence of slips then begins, and also a replay
     replay=STEPS   takes only this sequence, as a failure has printed it; without a seed, the admin makes no slip
 """
 
@@ -276,7 +276,7 @@ def test_a_restore_by_time_saves_the_writes_since_the_last_point(clusters, autho
 
 # Each of these sequences has once failed.
 REGRESSIONS = {
-    "a hold whose release a failover has lost returns only with consent":
+    "a hold whose release a failover has lost stays released":
         "hold case people 2; mirror; release case; promote; mirror; promote; mirror; promote",
     "a restore by time does not bring back what a take-over has discarded":
         "back_up; write registry people 1/a; back_up; take_over people 1; write registry people 1/b; back_up;"
@@ -401,43 +401,55 @@ SLIPS = {
         "create cars; mirror; create people; erase people 1; back_up; failover partly; create people; erase people 2;"
         "restore backups people 1 people; undrop people people; mirror",
     "an erasure reaches the restored copy of a copy whose original another site has created under its name":
-        LOST + "back_up; failover partly; create people; restore backups old 1 old refused; restore backups old 1 new; erase people 2;"
+        LOST + "back_up; failover partly; create people; restore backups old 1 old; restore backups old 1 new; erase people 2;"
         "back_up; restore backups old 1 orders",
     "a copy is not restored outside the family of a dropped namesake":
-        LOST + "back_up; failover partly; create people; drop people; restore backups old 1 old refused; restore backups old 1 new;"
+        LOST + "back_up; failover partly; create people; drop people; restore backups old 1 old; restore backups old 1 new;"
         "undrop people people; erase people 2",
     "a whole restore leaves out that copy although its original is gone":
         LOST + "purge people; back_up; failover partly; create people; restore_all backups partly; erase people 2",
-    "a whole restore brings a copy with an original that joins a dropped namesake":
-        LOST + "back_up; failover partly; create people; drop people; restore_all backups; erase people 2",
+    "a whole restore brings a copy once its original has joined a dropped namesake":
+        LOST + "back_up; failover partly; create people; drop people; restore_all backups partly; restore backups people 1 people;"
+        "restore_all backups; erase people 2",
     "a hold and a copy come once their original has replaced its namesake":
         LOST + "hold people 1/a; back_up; failover partly; create people; restore_all backups partly; restore backups people 1 people;"
         "restore_all backups; erase people 1/a refused; erase people 2",
     "a new cluster gets no copy or hold that the erasures of a namesake would ignore":
         LOST + "hold people 1/a; back_up; failover partly; create people; back_up; disaster backups partly; erase people 1/a;"
         "restore backups old 1 new; erase people 2",
-    "consent to erased records strands no copy":
-        LOST + "back_up; failover partly; create people; back_up; start_anew; restore_all backups --reinstate partly; erase people 2",
+    "a whole restore in a new cluster strands no copy":
+        LOST + "back_up; failover partly; create people; back_up; start_anew; restore_all backups partly; erase people 2",
     "a hold follows its records into a namesake that has been backed up":
         "create people; hold people 1/a; back_up; start_anew; create people; back_up; restore_all backups partly;"
         "restore backups people 1 people; erase people 1/a refused; back_up; disaster backups; erase people 1/a refused",
     "a hold brings no record that the namesake has erased":
         "create people; hold people 1/a; back_up; start_anew; create people; erase people 1/a; back_up;"
         "restore backups people 1 people partly; erase people 1/a",
-    "a whole restore brings the hold of an original that a take-over has replaced":
+    "a restore brings the hold of an original that a take-over has replaced":
         LOST + "hold people 1/a; back_up; restore backups people 1 people; back_up; failover partly; create people; drop people;"
-        "restore_all backups; erase people 1/a refused",
+        "restore_all backups partly; restore backups people 2 people; erase people 1/a refused",
     "a copy follows its original although a recovered cluster has lost that":
-        LOST + "back_up; disaster backups; purge people; back_up; start_anew; create people; restore backups old 1 old refused;"
+        LOST + "back_up; disaster backups; purge people; back_up; start_anew; create people; restore backups old 1 old;"
         "restore backups old 1 new; erase people 2",
     "a copy follows an original that no point has":
-        LOST + "purge people; back_up; failover partly; create people; back_up; restore backups old 1 old refused;"
+        LOST + "purge people; back_up; failover partly; create people; back_up; restore backups old 1 old;"
         "restore backups old 1 new; erase people 2",
     "a new cluster gets no copy of an original that no point has beside its namesake":
         LOST + "purge people; back_up; failover partly; create people; back_up; disaster backups partly; erase people 2",
     "a copy joins the namesake of a namesake":
         "create people; create_copy old people; back_up; start_anew; create people; back_up; start_anew; create people;"
         "restore backups old 1 new; erase people 2",
+    "a failback leaves the namesake of other people alone":
+        "create cars; mirror; create people; back_up; failover partly; create_other people; erase people 1; mirror refused;"
+        "rehearse people 1 people",
+    "a purged name is refused for a reload":
+        "create people; back_up; create new; purge people; rename new people refused",
+    "the hold of a dropped copy follows its original":
+        "create people; back_up; restore backups people 1 old; hold old 1/a; drop old; back_up; rehearse people 1 people;"
+        "rehearse people 1 trial; mirror_one people; start_anew; restore backups people 1 people; erase people 1 refused",
+    "a forgotten name starts another family":
+        "create people; back_up; rename people old; forget people; create people; erase people 1; erase old 2; back_up; mirror;"
+        "restore backups people 1 new; disaster backups",
     "an erasure reaches the restored copy of a collection that another site has created under its name":
         "create cars; mirror; create people; erase people 1; back_up; failover partly; create people;"
         "restore backups people 1 new; restore backups people 1 new; erase people 2; restore backups people 1 people",
@@ -446,7 +458,7 @@ SLIPS = {
 
 def test_a_whole_restore_leaves_out_the_copy_of_a_namesake(clusters, authority):
     play_slips(clusters, authority, parse(
-        LOST + "back_up; failover partly; create people; restore_all backups partly; restore backups old 1 old refused;"
+        LOST + "back_up; failover partly; create people; restore_all backups partly; restore backups old 1 old;"
         "restore_all backups partly; restore backups old 1 new; erase people 2"))
 
 

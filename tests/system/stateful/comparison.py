@@ -44,7 +44,6 @@ def compare_names(cluster, site):
               for case, hold in site.released.items()}
     same("the trash", sorted(name for name in cluster.names if name.startswith("kho.trash.")), sorted(trash))
 
-    # A mirror can bring a released hold back, with a new id.
     for case, hold in site.holds.items():
         named[cluster.hold_name(case)], cluster.ids[case] = hold, cluster.names[cluster.hold_name(case)]
     return named | trash

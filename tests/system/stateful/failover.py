@@ -118,6 +118,8 @@ class Failover:
         main, spare = self.main, self.spare
         for kind, *words in self.repairs():
             getattr(self, kind)(*words)
+        for case in self.lost_releases():
+            self.release(case)
 
         for dataset in self.history.turns:
             self._mirror_generation(dataset)

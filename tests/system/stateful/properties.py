@@ -2,7 +2,7 @@
 
 1. No erased record is readable in any relative.
 2. No other record is lost.
-3. No person who has a hold is erased.
+3. No person who has a hold is erased, and no released hold returns.
 4. An officer can erase every person who has no hold.
 
 The oracle shares none of kho's rules, so it also finds a fault on which the model and the product agree. It knows only
@@ -51,6 +51,7 @@ class Oracle:
         self.undated = {"first"}  # the values that are older than every erasure, as far as anybody knows
         self.forged = set()  # each (people, key) for which a thief has written an entry
         self.holds = set()  # each (cluster, id) that is or was a hold
+        self.released = defaultdict(set)  # per cluster, the names of the holds that it has released
         self.tried = None  # the state in which the officer has last erased
 
     def note_erasure(self, cluster, people, subjects, step):
@@ -95,6 +96,10 @@ class Oracle:
                 check(id_ in seen, "'%s' is still in the cluster or in its trash" % old.name)
                 changed = changes.get(seen[id_].name, "")
                 self.check_has(seen[id_], {key: value for key, value in old.records.items() if not covers(changed, key)})
+
+        returned = [one.name for one in seen.values() if one.name in self.released[cluster]]
+        check(not returned, "a released hold stays released, but the cluster has %s" % returned)
+        self.released[cluster] |= {old.name for id_, old in self.seen[cluster].items() if old.is_hold and not seen[id_].is_hold}
         self.seen[cluster] = seen
         self.holds |= {(cluster, id_) for id_, one in seen.items() if one.is_hold}
 

@@ -7,7 +7,7 @@ The true history says which records belong to a time (true_history.py).
 from copy import deepcopy
 
 from state import (ADMIN, KEYS, NOT_FOUND, PARTIAL, SHORT_RETENTION, USAGE, Collection, Record, Site, State, covers,
-                   original)
+                   original, related)
 
 
 def is_time(point):
@@ -144,10 +144,10 @@ class Recovery:
         return self.backups.points[dataset][-1].site != self.main.identity
 
     def _adopt_holds(self, dataset, policy):
-        """A hold is omitted if it has a record that only this site has erased."""
+        """Adopts the holds of the whole family. One is omitted if it has a record that only this site has erased."""
         saved = Site(ledger=self.backups.entries(dataset, self._adopt_generation(dataset)))
         for case, hold in policy.holds.items():
-            if hold.dataset != dataset or case in self.main.holds or case in self.main.released:
+            if not related(hold.dataset, dataset) or case in self.main.holds or case in self.main.released:
                 continue
             unerased = saved.without_erased(dataset, hold.records)
             if self.main.without_erased(dataset, unerased) == unerased:
@@ -195,11 +195,15 @@ class Recovery:
         return self.main.withdrawal() if self._adopt_revocations() else 0
 
     def copy(self, dataset, point, name):
-        """Restores a copy under a new name, without grants or holds."""
+        """Restores a copy under a new name, without grants."""
         if self.saved(dataset, point) is None:
             return USAGE
         copy = self._load(dataset, point)
         copy.dataset, copy.name = "%s~%d" % (original(dataset), self.now), name
+        if not self.main.has_had(dataset):
+            self._adopt_holds(dataset, self.backups.policies[dataset])
+        elif self._is_foreign(dataset):
+            self._adopt_holds(dataset, self._saver(dataset))
         self._adopt_erasures(copy.dataset)
         self.main.install(copy)
         return self.main.withdrawal() if self._adopt_revocations() else 0

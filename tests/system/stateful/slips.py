@@ -4,10 +4,12 @@ Nothing predicts the outcome of these steps. kho may refuse any of them, but the
 The admin follows the advice of a refusal, and answers truthfully whether a person has been erased.
 
 A step has real names. Each collection has the record MARK, which no step erases, and whose value shows which people the
-collection is about. A name that is created in two sites, or again after a drop, means the same people.
+collection is about. A name that is created again after a drop means the same people. One that two sites create may mean
+the same people or others, and the admin says which if kho asks. A third cluster serves for trials.
 """
 
 import random
+import re
 import shutil
 from collections import defaultdict
 from dataclasses import replace
@@ -22,8 +24,10 @@ from state import ADMIN, FIRST_KEYS, GROUPS, PARTIAL, Collection, covers, has_ob
 NAMES, MARK = ("people", "cars", "orders", "old", "new"), "3"
 OLD_STEPS = 6  # A random sequence that begins on the last release takes this many steps before the upgrade.
 REFUSALS = 1, 2, 3, 4, 6, 7, 10  # exit codes
-SLIP_KINDS = ("write", "erase", "hold", "release", "export", "load", "create", "create_copy", "rename", "drop", "purge", "undrop",
-              "back_up", "copy_directory", "restore", "restore_all", "distrust", "disaster", "mirror", "failover")
+SLIP_KINDS = ("write", "erase", "hold", "release", "export", "load", "create", "create_other", "create_copy", "rename", "forget",
+              "drop", "purge", "undrop", "back_up", "copy_directory", "restore", "restore_all", "rehearse", "distrust", "disaster",
+              "mirror", "mirror_one", "failover")
+NEW_KINDS = "create_other", "forget", "rehearse", "mirror_one"  # The last release lacks these, or does not survive them.
 TRIED = set()  # the sequences after which the officer has erased everybody
 
 
@@ -39,12 +43,14 @@ class Slips:
         self.vacated = defaultdict(set)  # per cluster and directory, the names that a rename has left free
         self.called = {}  # the name under which each (cluster, id) was last in use
         self.renamed, self.namesakes = set(), set()  # of people
+        self.meanings = defaultdict(set)  # all the people that each name has meant anywhere
+        self.saved_holds, self.saver = {}, None  # per directory, those of its last backup; the cluster of that
         self.points = defaultdict(dict)  # per directory, a Seen for each (name, number)
         self.saved = {}  # for each (name, number), its step and the erasures that the directory had by then
         self.files = {}  # a Seen for each exported file
 
-    def new_cluster(self):
-        return Cluster(self.clusters, self.authority, "step-%d-" % self.now, 1, self.old)
+    def new_cluster(self, label="step-"):
+        return Cluster(self.clusters, self.authority, "%s%d-" % (label, self.now), 1, self.old)
 
     def take(self, step):
         self.now, self.output, self.changes = self.now + 1, "", defaultdict(dict)
@@ -81,6 +87,17 @@ class Slips:
             self.owners[cluster] |= {name: one.people for name, one in self.in_use(cluster).items()}
             self.called |= {(cluster, id_): one.name for id_, one in self.oracle.seen[cluster].items() if one.is_in_use}
             self.vacated[cluster] -= self.in_use(cluster).keys()
+            for name, people in self.owners[cluster].items():
+                self.meanings[name].add(people)
+
+    def holds(self, cluster):
+        return [one for one in self.oracle.seen[cluster].values() if one.is_hold]
+
+    def check_holds(self, cluster, holds, people):
+        """Whoever names a collection gets the holds of all its relatives, except for those that the cluster has released."""
+        known = {one.name for one in self.holds(cluster)} | self.oracle.released[cluster]
+        lacking = [one.name for one in holds if one.people == people and one.name not in known]
+        check(not lacking or people in self.namesakes, "the command has brought all holds, but not %s" % lacking)
 
     def in_use(self, cluster=None):
         return {one.name: one for one in self.oracle.seen[cluster or self.main].values() if one.is_in_use}
@@ -113,9 +130,10 @@ class Slips:
         return result.code
 
     def missed(self):
-        """Yields each (collection, key, whether it is erased) of the main site under an erasure that has not reached it."""
+        """Yields each (collection, key, whether it is erased) of the main site under an erasure that may not have reached it."""
         for one in self.oracle.seen[self.main].values():
-            for erasure, key in product(set(self.oracle.erasures) - self.oracle.told[self.main], one.records):
+            known = set() if one.people in self.namesakes else self.oracle.told[self.main]
+            for erasure, key in product(set(self.oracle.erasures) - known, one.records):
                 if not one.is_hold and erasure.people == one.people and covers(erasure.subjects, key):
                     yield one, key, erasure in self.oracle.erasures_of(one.people, key, one.records[key])
 
@@ -128,23 +146,25 @@ class Slips:
         self.check()
         return True
 
-    def advised(self, *words, cluster=None):
-        """Runs a command until it is no longer refused, or gives no further advice."""
-        code = self.run(*words, cluster=cluster)
-        options = [option for option in ("--accept-new", "--accept-lost-source", "--erase-again", "--reinstate")
-                   if code in REFUSALS and option in self.advice and option not in words]
+    def answer(self, people):
+        """Returns the option that says truthfully how these people relate to all their namesakes, or None."""
+        has_homonym = any(len(meant) > 1 for meant in self.meanings.values() if people in meant)
+        return "--unrelated" if people not in self.namesakes else None if has_homonym else "--same-people"
 
-        # The admin does not consent to a point with erased records, nor to the erasures of other people.
-        is_doubtful = "is of a collection that was lost" in self.advice
-        if not options or "restore an earlier point" in self.advice or is_doubtful and not self.namesakes:
+    def advised(self, *words, cluster=None, people=None):
+        """Runs a command until it is no longer refused, or gives no further advice. `people` are those of a restore."""
+        code = self.run(*words, cluster=cluster)
+        advisable = "--accept-new", "--accept-lost-source", "--erase-again", "--reinstate", people and self.answer(people)
+        options = [option for option in filter(None, advisable) if code in REFUSALS and option in self.advice and option not in words]
+
+        # The admin does not consent to a point with erased records. Only a write can have given a copy a new registration.
+        if not options or "restore an earlier point" in self.advice or "to keep a new registration" in self.advice:
             return code
-        if "to keep a new registration" in self.advice:  # Only a write can have given the copy that record.
-            return code
-        if options[0] == "--erase-again" and not is_doubtful and not all(is_erased for _, _, is_erased in self.missed()):
+        if options[0] == "--erase-again" and not all(is_erased for _, _, is_erased in self.missed()):
             options = options[1:] or options
         if options[0] == "--reinstate" and not self.repeat_erasures():
             return code
-        return self.advised(*words, options[0], cluster=cluster)
+        return self.advised(*words, options[0], cluster=cluster, people=people)
 
     # --- Records ----------------------------------------------------------------------------------
 
@@ -160,8 +180,8 @@ class Slips:
         return 0
 
     def erase(self, name, subject):
-        code = self.run("erase", name, "--literal", REAL[subject], "--receipt", "receipts", *["--group"] * (subject in GROUPS),
-                        *["--accept-absent"] * (not self.old))
+        code = self.run("erase", name, "--literal", REAL[subject], "--receipt", "receipts", "--accept-absent",
+                        *["--group"] * (subject in GROUPS))
         if code == 0:
             self.oracle.note_erasure(self.main, self.owners[self.main][name], subject, self.now)
         return code
@@ -173,7 +193,7 @@ class Slips:
         return self.run("hold", "release", case, "--yes")
 
     def export(self, name, file):
-        code = self.run("export", name, file, *["--accept-ragged", *["--literal"] * (not self.old)] * file.endswith(".csv"))
+        code = self.run("export", name, file, *["--accept-ragged", "--literal"] * file.endswith(".csv"))
         if code == 0:
             self.files[file] = self.in_use()[name]
         return code
@@ -181,7 +201,7 @@ class Slips:
     def load(self, file, name):
         """Imports a file of the same people, however old it is."""
         self.changes[self.main][name] = ",".join(self.files[file].records)
-        options = ["--header", "--key", "1", *["--literal"] * (not self.old)] * file.endswith(".csv")
+        options = ["--header", "--key", "1", "--literal"] * file.endswith(".csv")
         code = self.run("import", name, file, "--yes", *options)
         if code in (0, PARTIAL):
             source = self.files[file]
@@ -205,6 +225,10 @@ class Slips:
             self.namesakes.add(people)
         return self._create(name, people, FIRST_KEYS)
 
+    def create_other(self, name):
+        """Only another site has used the name, for other people."""
+        return self._create(name, "others-%d" % self.now, FIRST_KEYS)
+
     def create_copy(self, name, original):
         return self._create(name, self.owners[self.main][original], [], "--copy-of", original)
 
@@ -217,6 +241,9 @@ class Slips:
             self.vacated[self.main].add(name)
             self.renamed.add(one.people)
         return code
+
+    def forget(self, name):
+        return self.run("trash", "forget", name, "--yes")
 
     def drop(self, name):
         return self.run("collection", "drop", name, "--yes")
@@ -234,6 +261,7 @@ class Slips:
         code = self.advised("backup", "create", "backups", *self.key)
         if code == 0:
             self.tell(self.main, "backups")
+            self.saved_holds["backups"], self.saver = self.holds(self.main), self.main
         for name, last in last_points().items():
             for number in map(str, range(1, last + 1)):
                 self.points["backups"].setdefault((name, number), self.in_use().get(name))
@@ -243,17 +271,40 @@ class Slips:
     def copy_directory(self):
         shutil.copytree(path("backups"), path("outdated"))
         self.points["outdated"] = dict(self.points["backups"])
+        self.saved_holds["outdated"] = self.saved_holds["backups"]
         self.tell("backups", "outdated")
         return 0
 
     def restore(self, directory, name, number, new):
         point = self.points[directory][name, number]
         code = self.advised("restore", directory, name, "--point", number, *["--as", new] * (new != name), *self.key,
-                            *self._naming(new))
+                            *self._naming(new), people=point.people)
         if code in (0, PARTIAL):
             self.tell(directory, self.main, {point.people})
         if code == 0 or "has had no backup since" in self.advice:
             self.check_copy(self.main, new, point)
+        if code == 0 and not self.old:
+            self.check_holds(self.main, self.saved_holds[directory], point.people)
+        return code
+
+    def rehearse(self, name, number, new):
+        """Restores a point in a test cluster, and erases everybody there, which must not reach any other cluster."""
+        point, test = self.points["backups"][name, number], self.new_cluster("test-")
+        code = self.advised("restore", "backups", name, "--point", number, *["--as", new] * (new != name), *self.key, "--yes",
+                            cluster=test, people=point.people)
+        if code == 0:
+            self.oracle.tell("backups", test, {point.people})
+            self.oracle.check(test, self.read(test), {})
+            self.oracle.check_has(self.in_use(test)[new], point.records)
+            self.check_holds(test, self.saved_holds["backups"], point.people)
+
+            for group in GROUPS:
+                is_held = any(covers(group, key) for one in self.holds(test) for key in one.records)
+                erased = self.run("erase", new, "--literal", "--group", REAL[group], "--accept-absent", "--receipt", "trial", cluster=test)
+                check(bool(erased) == is_held, "only a hold prevents an erasure")
+            if self.saver is self.main:
+                check(self.run("backup", "create", "backups", *self.key, cluster=test) in REFUSALS, "the directory stays the site's")
+        test.destroy()
         return code
 
     def restore_all(self, directory, *options):
@@ -302,18 +353,34 @@ class Slips:
 
     # --- The other site ---------------------------------------------------------------------------
 
-    def mirror(self):
-        """After a failover or a disaster, this takes over."""
+    def sync(self, *names):
+        """After a failover or a disaster, this takes over. The admin joins the namesakes that are about the same people."""
         self.spare = self.spare or self.new_cluster()
         self.changes[self.spare] = dict.fromkeys(NAMES, "all")
-        code = self.advised("mirror", "sync", "--to", self.spare.seeds, "--take-over")
-        self.is_mirrored = code == 0
+        words = "mirror", "sync", "--to", self.spare.seeds, "--take-over"
+        code = self.advised(*words, *names)
+        same = [name for name in re.findall(r"--same-people (\w+)'", self.advice)
+                if code in REFUSALS and self.answer(self.in_use()[name].people) == "--same-people"]
+        if same and self.advised(*words, "--same-people", *same) == 0:
+            code = self.advised(*words, *names)
+
         if code == 0:
-            self.tell(self.main, self.spare)
-            self.oracle.tell(self.spare, self.main, {one.people for one in self.in_use().values()})
-            for name, one in self.in_use().items():
+            copied = {name: one for name, one in self.in_use().items() if name in names or not names}
+            peoples = {one.people for one in copied.values()}
+            self.tell(self.main, self.spare, peoples if names else None)
+            self.oracle.tell(self.spare, self.main, peoples)
+            for name, one in copied.items():
                 self.check_copy(self.spare, name, one)
+                self.check_holds(self.spare, self.holds(self.main), one.people)
         return code
+
+    def mirror(self):
+        code = self.sync()
+        self.is_mirrored = code == 0
+        return code
+
+    def mirror_one(self, name):
+        return self.sync(name)
 
     def failover(self):
         """It loses whatever has happened since the last mirror."""
@@ -341,17 +408,14 @@ class Slips:
         used = {name for names in self.owners.values() for name in names}
         erased = sorted({key for erasure in self.oracle.erasures for key in FIRST_KEYS if covers(erasure.subjects, key)})
 
-        def names(own, people):
-            """Prefers the names of the same people. The last release does not survive a wrong name."""
-            if self.old:
-                return [name for name in NAMES if name not in used or name == own and owners.get(name) == people]
+        def names(people):
+            """Prefers the names of the same people."""
             return [*NAMES, *[name for name in NAMES if owners.get(name, people) == people] * 2]
 
         # kho takes two sites' collections with one name for unrelated once either has been renamed.
-        creatable = [name for name in NAMES if name not in live and (name in owners or name not in self.renamed) and
-                     not (self.old and name in used)]
+        creatable = [name for name in NAMES if name not in live and (name in owners or name not in self.renamed)]
         is_saved = len(self.points["backups"]) > 0
-        return {
+        kinds = {
             "write": (2, product(live, [*FIRST_KEYS, *erased * 3])),
             "erase": (7, product([*live, *live, *trash], [*FIRST_KEYS, *GROUPS])),
             "hold": (1.5, [(name, key) for name in live for key in live[name].records if key != MARK]),
@@ -360,24 +424,28 @@ class Slips:
                            if not has_objects(live[name].people)]),
             "load": (3, [(file, name) for file, name in product(self.files, live) if self.files[file].people == live[name].people]),
             "create": (4, [(name,) for name in creatable for _ in range(4 if name in used else 1)]),
-            "create_copy": (2, [(new, name) for name in live for new in names(None, live[name].people)
-                                if new not in live and not self.old]),
-            "rename": (5, [(name, new) for name in live for new in names(None, live[name].people)
+            "create_other": (5, [(name,) for name in sorted(used - owners.keys())]),
+            "create_copy": (2, [(new, name) for name in live for new in names(live[name].people) if new not in live]),
+            "forget": (2, product(sorted(self.vacated[self.main]))),
+            "rename": (5, [(name, new) for name in live for new in names(live[name].people)
                            if new != name and live[name].people not in self.namesakes]),
             "drop": (2, product(live)),
             "purge": (0.7, product(live)),
-            "undrop": (3, [(name, new) for name in trash for new in names(name, owners.get(name))]),
+            "undrop": (3, [(name, new) for name in trash for new in names(owners.get(name))]),
             "back_up": (4, [()] * bool(live)),
             "copy_directory": (2, [()] * (is_saved and not self.points["outdated"])),
             "restore": (6, [(directory, name, number, new) for directory, points in self.points.items()
-                            for (name, number), point in points.items() for new in names(name, point.people)]),
+                            for (name, number), point in points.items() for new in names(point.people)]),
             "restore_all": (2, [(directory,) for directory, points in self.points.items() if points]),
-            "distrust": (1.5, [(name, number) for (name, number), point in self.points["backups"].items() if not self.old and
-                               any(erasure.people == point.people for erasure in self.oracle.erasures)]),
+            "rehearse": (1.5, [(name, number, new) for name, number in self.points["backups"] for new in (name, name, "trial")]),
+            "distrust": (1.5, [(name, number) for (name, number), point in self.points["backups"].items()
+                               if any(erasure.people == point.people for erasure in self.oracle.erasures)]),
             "disaster": (1, [(directory,) for directory, points in self.points.items() if points]),
             "mirror": (2 if self.is_mirrored else 4, [()] * bool(live)),
+            "mirror_one": (1.5, product(live)),
             "failover": (5, [()] * self.is_mirrored),
         }
+        return {kind: choice for kind, choice in kinds.items() if not (self.old and kind in NEW_KINDS)}
 
     def sequence(self, seed, length):
         """Yields a beginning that gives the slips something to work on, and then `length` random steps."""

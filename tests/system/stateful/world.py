@@ -209,13 +209,15 @@ class World:
         """Runs the command that the model may call ambiguous."""
         self.outwait_cursors()
 
-        # The model keeps what a site has written since an erasure that it has missed.
+        # The model keeps what a site has written since an erasure that it has missed. The admin gives that consent only if
+        # it is asked for, because it would otherwise bring back the erased keys that a restore names.
         if command.verb == "restore" and self.has_missed_erasures():
-            command = command.plus("--reinstate")
+            if "stored again" in " ".join(self.execute(command.minus("--erase-again").plus("--plan")).text.split()):
+                command = command.plus("--reinstate")
         result = self.run(command)
 
         # The admin consents, and the oracle then checks that no erased record has returned.
-        if result.code == USAGE and command.verb == "restore" and b"--reinstate" in result.out + result.err:
+        if result.code == USAGE and command.verb == "restore" and "without knowing of" in " ".join(result.text.split()):
             result = self.run(command.plus("--reinstate"))
         if self.may_refuse and result.code in (USAGE, NO_COLLECTION):
             raise Refusal
@@ -546,10 +548,13 @@ class World:
         # The main site's later writes to those keys are new registrations, which only an admin can know.
         if self.model.spare.ledger - self.model.main.ledger:
             command, party = command.plus("--reinstate"), ADMIN
-        elif self.model.lost_releases():  # The admin brings such a hold back, which needs the same consent.
+
+        # No option brings back a hold that the spare site has released, so the admin releases it in the main site too.
+        if lost := self.model.lost_releases():
             result = self.execute(command, party)
             check(result.code == PARTIAL and b"has released the hold" in result.err, "the release stands: %s" % result)
-            command, party = replace(command, slips=[]).plus("--reinstate"), ADMIN
+            same("the releases", {self.release(case) for case in lost}, {0})
+            command = replace(command, slips=[])
         code = self.run(command, party=party).code
         if code not in (0, PARTIAL) or not fenced:
             return code
