@@ -1,13 +1,13 @@
 /* name_rows.h: what a map remembers of the names that no collection has any more (R14.13).
  *
- * A name that a collection has, in use or in the trash, needs no row. Neither does one that was
- * only created and dropped, because the data set of a new collection follows from its name. The
+ * A name that a collection has, in use or in the trash, needs no row. Every other gets one. The
  * rows are in the map's additions (feature.h), from the oldest to the newest.
  *
  *   off len field
  *     0   8 hash     name_hash() of the name, or family_line() for NAME_WITHDRAWN
  *     8   8 dataset  that of the last collection with the name (family.h)
- *    16   4 renamed  the id of the collection whose rename has given the name up, or 0
+ *    16   4 renamed  the id of the collection whose rename has given the name up, 0, or
+ *                    NAME_FORGOTTEN (api/names.h)
  *    20   1 role     enum name_role
  *    21   4 added_s  when a map has first stored the row, in seconds since 1970
  *
