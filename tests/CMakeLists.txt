@@ -18,12 +18,8 @@ if(CMOCKA_VERSION VERSION_GREATER_EQUAL 2)
 endif()
 
 # Test code is not optimised, because that would take up to six times as long to compile and save no
-# run time. At -O0, gcc 12 misaligns 64-byte-aligned variables on ASan's fake stack, so test code
-# disables use-after-return detection. The cores keep it.
+# run time.
 set(KHO_TEST_CODE -O0)
-if(KHO_SANITIZE MATCHES address AND CMAKE_C_COMPILER_ID STREQUAL GNU)
-  list(APPEND KHO_TEST_CODE --param=asan-use-after-return=0)
-endif()
 
 # There are hundreds of test programs to link, so the tests use the faster linker mold if it is installed.
 include(CheckLinkerFlag)

@@ -258,7 +258,7 @@ static struct optional_columns collection_table_init(struct table *table,
 {
     *table =
         TABLE("COLLECTION", ">ID", ">REPLICAS", "SEPARATOR", "RETENTION", "EXPIRY", "KEEP-DELETES");
-    struct optional_columns shown = {false};
+    struct optional_columns shown = {};
     for (size_t i = 0; i < info->collection_count; i++) {
         const struct kho_collection_info *one = &info->collections[i];
         if (!is_listed(one, all))
