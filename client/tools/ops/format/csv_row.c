@@ -33,6 +33,9 @@ const uint8_t *csv_find_row_end(const struct csv_dialect *dialect, const uint8_t
 
     /* Text after a closing quote counts as unquoted, so that it invalidates only its own row. */
     for (const bool escapes = dialect->backslashes; at < end; at++) {
+        if (now.mode == CSV_QUOTED && !escapes &&
+            (at = memchr(at, '"', (size_t)(end - at))) == NULL)
+            at = end - 1;
         now.recent = now.recent << 8 | *at;
         if (escapes && (now.escaped || *at == '\\'))
             now = (struct csv_scan){.mode = now.mode == CSV_QUOTED ? CSV_QUOTED : CSV_PLAIN,

@@ -53,14 +53,12 @@ void splitter_init(struct splitter *s, const struct splitter_options *options)
 {
     memset(s, 0, sizeof *s);
     s->options = *options;
-    if (s->options.value_max == 0)
-        s->options.value_max = KHO_VALUE_MAX;
+    s->options.value_max = options->value_max != 0 ? options->value_max : KHO_VALUE_MAX;
     if (s->options.key_field == NULL)
         s->options.key_field = format_is_csv(options->format) && options->no_header
                                    ? "1"
                                    : options->format->default_key;
-    if (s->options.source == NULL)
-        s->options.source = "-";
+    s->options.source = options->source != NULL ? options->source : "-";
     bool valid = key_template_parse(&s->key_template, s->options.key_field);
     KHO_ASSERT(valid);
     s->line = 1;
@@ -71,8 +69,7 @@ void splitter_fini(struct splitter *s)
 {
     free(s->bytes);
     free(s->header);
-    s->bytes = NULL;
-    s->header = NULL;
+    s->bytes = s->header = NULL;
 }
 
 /* Returns the maximum size of a record, including its prefix but not the line ends after it. */
@@ -146,7 +143,7 @@ const uint8_t *format_find_line_end(const uint8_t *from, const uint8_t *to)
     /* Search in short steps. Otherwise, in a file whose lines end with CR alone, the search for an
      * LF would run to the end of the buffer for every line. */
     while (from < to) {
-        size_t step = to - from < 512 ? (size_t)(to - from) : 512;
+        size_t step = kho_min((size_t)(to - from), 512);
         const uint8_t *lf = memchr(from, '\n', step);
         const uint8_t *cr = memchr(from, '\r', lf != NULL ? (size_t)(lf - from) : step);
         if (cr != NULL || lf != NULL)

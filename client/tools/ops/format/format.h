@@ -3,8 +3,7 @@
  * value is its raw bytes. Its key comes from its fields, from the file name and line number,
  * or from a prefix, which is a header that the "records" format writes before each value.
  *
- * The caller feeds chunks of any size, and calls splitter_next() after each, until it returns 0.
- * format_reader.h does that for a file. */
+ * The caller feeds chunks of any size, and calls splitter_next() after each until it returns 0. */
 #ifndef KHO_CLIENT_TOOLS_OPS_FORMAT_FORMAT_H
 #define KHO_CLIENT_TOOLS_OPS_FORMAT_FORMAT_H
 

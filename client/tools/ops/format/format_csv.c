@@ -436,7 +436,8 @@ static int check_is_record(struct splitter *s, const struct format_record *recor
     const bool is_odd = !is_code && (s->first_row.codes & bit) != 0 && s->words < FOOTER_ROWS_MAX;
 
     /* Concatenated files repeat the header, perhaps with other columns or in another order. */
-    const bool is_name = is_code == csv_is_code(s->key_name) && field_names_equal(key, s->key_name);
+    const char *name = s->key_name;
+    const bool is_name = (is_odd || strlen(key) == strlen(name)) && field_names_equal(key, name);
     const size_t same = is_name ? csv_rows_count_same_names(row, header) : 0;
     if (same == s->csv.columns && same > 1) {
         s->repeated_headers++;
@@ -445,11 +446,10 @@ static int check_is_record(struct splitter *s, const struct format_record *recor
     if (s->options.force_header || *key == '\0')
         return 1;
 
-    size_t column;
     if (is_name ? same > 1 || (is_odd && (s->first_row.letters & bit) == 0)
                 : (is_odd || (!is_code && record->value_len == s->header_len)) &&
-                      csv_row_find(header, key, &column) > 0 &&
-                      csv_row_find(row, s->key_name, &column) > 0)
+                      csv_row_find(header, key, &(size_t){0}) > 0 &&
+                      csv_row_find(row, name, &(size_t){0}) > 0)
         return splitter_fail(s, record->line, -EINVAL,
                              "the row has names of the header, so it may begin another table; "
                              "import concatenated files one by one, or give --header if all "

@@ -57,8 +57,7 @@ static bool skip_number(struct json_text *text)
         return false;
     if (!skip_byte(text, 'e') && !skip_byte(text, 'E'))
         return true;
-    if (!skip_byte(text, '+'))
-        skip_byte(text, '-');
+    skip_byte(text, peek(text) == '+' ? '+' : '-');
     return skip_digits(text);
 }
 
@@ -191,6 +190,10 @@ static int32_t unit_of(const uint8_t *escape)
 ssize_t json_text_decode(struct json_text string, uint8_t *to, size_t space)
 {
     static const char escapes[] = "\"\\/bfnrt", escaped[] = "\"\\/\b\f\n\r\t";
+    const size_t plain_len = (size_t)(string.end - string.begin) - 2;
+    if (plain_len <= space && memchr(string.begin + 1, '\\', plain_len) == NULL)
+        return (uint8_t *)mempcpy(to, string.begin + 1, plain_len) - to;
+
     size_t len = 0;
     for (const uint8_t *at = string.begin + 1; *at != '"'; at++) {
         uint8_t bytes[4] = {*at};

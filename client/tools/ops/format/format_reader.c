@@ -92,8 +92,7 @@ static ssize_t inflate_buffered(struct format_reader *reader, uint8_t *to, size_
 
 static ssize_t decompress(struct format_reader *reader, uint8_t *to, size_t space)
 {
-    struct reader_buffer *file = &reader->file;
-    for (;;) {
+    for (struct reader_buffer *file = &reader->file;;) {
         /* The first two bytes decide, because they are the magic number of gzip. */
         if (reader->compression == READER_UNKNOWN && (buffered_len(file) >= 2 || file->ended)) {
             bool gzip = buffered_len(file) >= 2 && memcmp(file->bytes, "\x1F\x8B", 2) == 0;
