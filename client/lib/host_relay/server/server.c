@@ -294,9 +294,10 @@ static void counters_correct(const struct relayed_call *call,
                 message->request.items[i].value_len == message->value_len_max;
 }
 
-static void call_respond(struct relayed_call *call, struct kho_completion *completion)
+/* Turns the shared client's result into the worker's. */
+static void completion_adapt(const struct relayed_call *call, struct kho_completion *completion)
 {
-    struct worker *worker = call->worker;
+    const struct worker *worker = call->worker;
     if (completion->operation == KHO_OP_COUNTERS && completion->status == 0)
         counters_extend(worker->server, completion);
     if (completion->operation == KHO_OP_FLUSH &&
@@ -304,6 +305,14 @@ static void call_respond(struct relayed_call *call, struct kho_completion *compl
         completion->status = flush_status(call);
     if (call->message->continues != 0 || completion->status > 0)
         counters_correct(call, completion);
+}
+
+static void call_respond(struct relayed_call *call, struct kho_completion *completion)
+{
+    /* The calls of workers that have gone can end after the client has been freed. */
+    struct worker *worker = call->worker;
+    if (!worker->server->queue->thread.closing)
+        completion_adapt(call, completion);
 
     /* A failure to send closes the worker, which must not find this call any more. */
     queue_remove(&call->link);

@@ -20,6 +20,7 @@
 #include <pthread.h>
 #include <signal.h>
 #include <stdatomic.h>
+#include <sys/prctl.h>
 #include <sys/socket.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -33,6 +34,7 @@ enum { TAGS = 1000, TAG_SYNC = TAGS + 1, PATIENCE_MS = 60000 };
 
 static int seed;
 static struct kho_queue *queue;
+static pid_t host_relay; /* or 0 */
 static const uint8_t value[OVERSIZED];
 
 /* --- The heap --------------------------------------------------------------------------------- */
@@ -73,7 +75,8 @@ static inline void relay_dismiss(void)
         kho_queue_call(queue, &(struct kho_request){.operation = KHO_OP_COUNTERS}, &done), 0);
     const struct kho_counter *pid = &done.counters[done.count - 2];
     assert_string_equal(pid->name, "relay.pid");
-    assert_int_equal(kill((pid_t)pid->value, SIGTERM), 0);
+    host_relay = (pid_t)pid->value;
+    assert_int_equal(kill(host_relay, SIGTERM), 0);
     kho_completions_release(&done, 1);
 }
 
@@ -88,6 +91,7 @@ static inline int setup(void **state)
     assert_true(*state != NULL || listen(seed, 100) == 0);
     assert_int_equal(getsockname(seed, (struct sockaddr *)&address, &len), 0);
     snprintf(cluster, sizeof cluster, "127.0.0.1:%u", ntohs(address.sin_port));
+    assert_int_equal(prctl(PR_SET_CHILD_SUBREAPER, 1), 0); /* for teardown() */
     struct kho_options *options = kho_options_create();
     kho_options_set(options, "cluster", cluster);
     kho_options_set(options, "deadline_ms", "86400000");
@@ -116,6 +120,14 @@ static inline int teardown(void **state)
     cancel_all_and_destroy();
     close(seed);
     assert_int_equal(atomic_exchange(&heap_count, 0), 0);
+
+    /* A relay has no standard error, so only its exit status shows a crash or a sanitizer's report.
+     */
+    int status = 0;
+    if (host_relay != 0)
+        assert_int_equal(waitpid(host_relay, &status, 0), host_relay);
+    host_relay = 0;
+    assert_int_equal(status, 0);
     return 0;
 }
 
