@@ -134,9 +134,8 @@ struct datasets timeline_former_holders(const struct timeline *timeline, uint64_
 
     /* A copy can be moved aside or merged in its turn, so the list grows while it is read. */
     for (size_t i = 0; i < found.count; i++) {
-        uint64_t successor = i >= own ? timeline_successor(timeline, found.ids[i]) : 0;
-        if (successor != 0)
-            dataset_note(&found, successor);
+        if (i >= own)
+            dataset_note(&found, timeline_successor(timeline, found.ids[i]));
         holders_note(timeline, found.ids[i], &found);
     }
 

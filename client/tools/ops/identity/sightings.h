@@ -1,4 +1,4 @@
-/* sightings.h: the comparisons of sightings that the files of this directory share. */
+/* sightings.h: comparisons of sightings, and sets of data sets. */
 #ifndef KHO_CLIENT_TOOLS_OPS_IDENTITY_SIGHTINGS_H
 #define KHO_CLIENT_TOOLS_OPS_IDENTITY_SIGHTINGS_H
 
@@ -49,12 +49,14 @@ static inline bool used_after(const struct sighting *one, const struct sighting 
            (!is_trashed(one) || one->until_ms + SECOND_MS > earlier->from_ms);
 }
 
+/* Adds a data set, unless it is known already, or 0. */
 static inline void dataset_note(struct datasets *datasets, uint64_t dataset)
 {
     for (size_t i = 0; i < datasets->count; i++)
         if (datasets->ids[i] == dataset)
             return;
-    *ARRAY_PUSH(datasets->ids, datasets->count) = dataset;
+    if (dataset != 0)
+        *ARRAY_PUSH(datasets->ids, datasets->count) = dataset;
 }
 
 #endif

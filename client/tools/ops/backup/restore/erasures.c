@@ -13,46 +13,37 @@
 #include <internal/base/family.h>
 
 #include "client/tools/ops/backup/restore/distrust.h"
-#include "client/tools/ops/base/memory.h"
 #include "client/tools/ops/base/text.h"
 #include "client/tools/ops/erasure/forgery.h"
 #include "client/tools/ops/identity/former_names.h"
-
-static void note_dataset(uint64_t **datasets, size_t *count, uint64_t dataset)
-{
-    bool known = dataset == 0;
-    for (size_t i = 0; i < *count; i++)
-        known |= (*datasets)[i] == dataset;
-    if (!known)
-        *ARRAY_PUSH(*datasets, *count) = dataset;
-}
+#include "client/tools/ops/identity/sightings.h"
 
 /* Notes the present ids of the data sets in `more`, and frees that. */
-static void note_all(const struct inventory *inventory, struct datasets more, uint64_t **datasets,
-                     size_t *count)
+static void note_all(const struct inventory *inventory, struct datasets more,
+                     struct datasets *datasets)
 {
     for (size_t i = 0; i < more.count; i++)
-        note_dataset(datasets, count, inventory_current(inventory, more.ids[i]));
+        dataset_note(datasets, inventory_current(inventory, more.ids[i]));
     free(more.ids);
 }
 
 /* Notes the data sets whose erasures concern the records of an item's point. */
 static void note_successors(const struct restore_plan *plan, const struct restore_item *item,
-                            uint64_t **datasets, size_t *count)
+                            struct datasets *datasets)
 {
     const struct inventory *inventory = &plan->inventory;
     const struct timeline *timeline = &inventory->timeline;
     const struct sighting saved = inventory_sighting(inventory, item->chain.last);
-    note_all(inventory, timeline_successors(timeline, &saved), datasets, count);
+    note_all(inventory, timeline_successors(timeline, &saved), datasets);
 
     /* If only a relative has distrusted erasures, the root's ledgers may have stayed behind. */
     const uint64_t current = inventory_current(inventory, saved.dataset);
     if (family_supersedes(current, inventory_last_of_line(inventory, saved.dataset)))
-        note_dataset(datasets, count, saved.dataset);
+        dataset_note(datasets, saved.dataset);
 
     const char *asked = restore_asked_name(plan, item);
     if (timeline_former_holders_apply(timeline, saved.dataset, asked, item->name))
-        note_all(inventory, timeline_former_holders(timeline, saved.dataset), datasets, count);
+        note_all(inventory, timeline_former_holders(timeline, saved.dataset), datasets);
 }
 
 /* Returns the data set that the item's name has for it in the target, or 0. */
@@ -190,8 +181,7 @@ static int load_ledgers(struct restore_plan *plan, struct restore_item *item, st
 {
     const struct inventory *inventory = &plan->inventory;
     struct connection *connection = plan->remote.connection;
-    uint64_t *datasets = NULL;
-    size_t count = 0;
+    struct datasets datasets = {.count = 0};
     uint64_t named = dataset_joined(plan, item);
 
     /* Ledgers grow for ever, so those in the target are left out if no collection will be filled,
@@ -202,30 +192,31 @@ static int load_ledgers(struct restore_plan *plan, struct restore_item *item, st
     item->ledger_partial =
         is_dispensable && item->trusted == NULL && (named == 0 || named == item->settings.dataset);
 
-    note_dataset(&datasets, &count, item->settings.dataset);
+    dataset_note(&datasets, item->settings.dataset);
     if (item->chain.last != NULL) {
-        note_dataset(&datasets, &count, named);
-        note_successors(plan, item, &datasets, &count);
+        dataset_note(&datasets, named);
+        note_successors(plan, item, &datasets);
     }
     for (size_t i = 0; i < plan->namesakes.count; i++)
-        note_dataset(&datasets, &count, plan->namesakes.ids[i]);
+        dataset_note(&datasets, plan->namesakes.ids[i]);
 
     int rc = 0;
-    for (size_t i = 0; rc == 0 && i < count; i++) {
+    for (size_t i = 0; rc == 0 && i < datasets.count; i++) {
         /* If erasures are distrusted, the target's ledgers may have the thief's entries. For the
          * item's family of data sets, only the saved ones count then. */
-        bool distrusted = item->trusted != NULL && family_akin(datasets[i], item->settings.dataset);
-        if (!distrusted && !omits(item, datasets[i]))
-            rc = ledger_load(ledger, connection, datasets[i], error);
+        bool distrusted =
+            item->trusted != NULL && family_akin(datasets.ids[i], item->settings.dataset);
+        if (!distrusted && !omits(item, datasets.ids[i]))
+            rc = ledger_load(ledger, connection, datasets.ids[i], error);
         if (rc == 0)
-            rc = load_saved(plan, item, datasets[i], ledger, error);
+            rc = load_saved(plan, item, datasets.ids[i], ledger, error);
 
         /* Entries may have been refused because they are ahead of this machine's clock. That clock
          * may be slow, so they are loaded once more with the cluster's time as the limit. */
         if (rc == 0 && ledger->refused > 0 && ledger->date_ms == 0) {
             ledger->date_ms = kho_max(connection_date_ms(connection), wall_clock_ms());
             ledger->refused = 0;
-            rc = load_saved(plan, item, datasets[i], ledger, error);
+            rc = load_saved(plan, item, datasets.ids[i], ledger, error);
         }
     }
 
@@ -239,7 +230,7 @@ static int load_ledgers(struct restore_plan *plan, struct restore_item *item, st
             "warning: %zu entries in the ledger of %s are invalid or dated in the future, and "
             "are ignored; check the clocks",
             ledger->refused, item->name);
-    free(datasets);
+    free(datasets.ids);
     return rc;
 }
 
