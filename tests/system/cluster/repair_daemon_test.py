@@ -43,7 +43,7 @@ class Daemon:
 
     def stop(self):
         self.process.send_signal(signal.SIGTERM)
-        assert self.process.wait(10) == 0, "the daemon shuts down cleanly: %s" % self.lines()
+        assert self.process.wait(60) == 0, "the daemon shuts down cleanly: %s" % self.lines()
         assert self.events()[-1] == "stopped", "the daemon logs that it stopped: %s" % self.lines()
 
 

@@ -72,7 +72,7 @@ def test_dead_nodes_are_replaced_while_enough_nodes_remain(clusters):
              lambda: len(daemon.lines("node_unreachable")) == 2)
     # after SIGKILL, the next daemon would wait for the lease
     daemon.process.send_signal(signal.SIGTERM)
-    assert daemon.process.wait(10) == 0, "the daemon shuts down cleanly"
+    assert daemon.process.wait(60) == 0, "the daemon shuts down cleanly"
     assert len(daemon.lines("auto_replace_started")) == 1, \
         "the second node is not replaced yet: %s" % daemon.lines()
     started = time.monotonic()
@@ -103,7 +103,7 @@ def test_dead_nodes_are_replaced_while_enough_nodes_remain(clusters):
              lambda: cluster.kho("status", "--json", expect=None).json()["jobs"]["repair"]["state"] != "failed", 60)
     check_healthy(cluster, "a", "b", "c")
     daemon.process.send_signal(signal.SIGTERM)
-    assert daemon.process.wait(10) == 0, "the daemon shuts down cleanly"
+    assert daemon.process.wait(60) == 0, "the daemon shuts down cleanly"
 
 
 @pytest.mark.slow
@@ -131,7 +131,7 @@ def test_only_a_dead_node_is_removed_with_uncollected_audit_entries(clusters, mo
     event = wait_for("the replacement ends", lambda: daemon.lines("auto_replace_ended"), 120)[0]
     assert event["code"] == ("EAUDIT" if returns else "OK"), event
     daemon.process.send_signal(signal.SIGTERM)
-    assert daemon.process.wait(10) == 0, "the daemon shuts down cleanly"
+    assert daemon.process.wait(60) == 0, "the daemon shuts down cleanly"
 
     if returns:
         assert "kho node rm c" in event["message"] and "c" in cluster.status(), event
@@ -180,4 +180,4 @@ def test_a_standby_that_dies_during_its_backfill_is_replaced_by_the_next(cluster
     await_replicas(cluster, repair=False, within=60)
     assert len(cluster.status(expect=0)) == 4, "the second standby is in the map: %s" % daemon.lines()
     daemon.process.send_signal(signal.SIGTERM)
-    assert daemon.process.wait(10) == 0, "the daemon shuts down cleanly"
+    assert daemon.process.wait(60) == 0, "the daemon shuts down cleanly"

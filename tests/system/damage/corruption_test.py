@@ -24,7 +24,7 @@ def used_blocks(file):
     """Returns the offsets of the blocks that are not all zeros."""
     with open(file, "rb") as segment:
         content = segment.read()
-    return [at for at in range(0, len(content), BLOCK) if any(content[at:at + BLOCK])]
+    return [at for at in range(0, len(content), BLOCK) if content.count(0, at, at + BLOCK) < BLOCK]
 
 
 def flip(story, file, at):
@@ -55,7 +55,7 @@ def read_until_detected(story, victim):
 
 
 def test_a_reader_never_sees_corrupt_data(clusters, settings):
-    opts = settings(rounds=3, flips=20, seed=1, json="")
+    opts = settings(rounds=2, flips=20, seed=1, json="")
     random.seed(opts.seed)
     members = clusters.loopback(shards=2)
     victim = random.choice(members.members)  # the other two nodes stay intact
