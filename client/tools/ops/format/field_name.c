@@ -22,10 +22,10 @@ static int32_t ignore_cb(int32_t c, void *arg)
  */
 static size_t fold(const char *name, int32_t to[FOLDED_MAX])
 {
-    return (size_t)utf8proc_decompose_custom((const uint8_t *)name, 0, to, FOLDED_MAX,
-                                             UTF8PROC_NULLTERM | UTF8PROC_DECOMPOSE |
-                                                 UTF8PROC_CASEFOLD | UTF8PROC_IGNORE,
-                                             ignore_cb, NULL);
+    /* NOLINTNEXTLINE(clang-analyzer-optin.core.EnumCastOutOfRange): the options are flags */
+    const utf8proc_option_t options = UTF8PROC_DECOMPOSE | UTF8PROC_CASEFOLD | UTF8PROC_IGNORE;
+    return (size_t)utf8proc_decompose_custom((const uint8_t *)name, (ssize_t)strlen(name), to,
+                                             FOLDED_MAX, options, ignore_cb, NULL);
 }
 
 bool field_names_equal(const char *a, const char *b)
