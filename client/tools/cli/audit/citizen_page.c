@@ -6,6 +6,7 @@
 #include <time.h>
 
 #include "client/tools/cli/audit/report.h"
+#include "client/tools/ops/audit/archive/sites.h"
 #include "client/tools/ops/audit/archive/targets.h"
 
 struct page {
@@ -86,7 +87,7 @@ static const struct access *row_next(const struct page *page, const struct acces
 
 static const char *collection_of(const struct page *page, const struct access *access)
 {
-    const char *name = search_given_name(page->search, access->collection);
+    const char *name = search_given_name(sites_origin(page->search, access), access->collection);
     return name != NULL ? name : SAY(page, "all", "tất cả");
 }
 
@@ -211,14 +212,17 @@ static size_t omission_print(const struct page *page, const char *what, uint64_t
 
 /* Prints the known gaps, periods without auditing and damage, because of which accesses may be
  * missing from the page. Returns 0 if there are none. */
-static size_t omissions_print(const struct page *page)
+static size_t omissions_print(const struct page *page, const struct search *search)
 {
-    const struct search *search = page->search;
+    const char *elsewhere =
+        SAY(page, "Another site may have served the data, and its log is not included",
+            "Dữ liệu có thể đã được phục vụ ở một trung tâm khác mà trang này không có nhật ký");
     const char *lost =
         SAY(page, "A server's log may be incomplete", "Nhật ký của một máy chủ có thể bị thiếu");
     size_t count = 0;
     for (size_t i = 0; i < search->gap_count; i++)
-        count += omission_print(page, lost, search->gaps[i].from_ms, search->gaps[i].until_ms);
+        count += omission_print(page, search->gaps[i].elsewhere ? elsewhere : lost,
+                                search->gaps[i].from_ms, search->gaps[i].until_ms);
 
     /* A removed node may have logged more after its last collection. Shard 0 stands for its whole
      * node. A chain that was never collected is among the gaps, until the retention period has
@@ -264,13 +268,19 @@ static size_t omissions_print(const struct page *page)
     return count + search->damaged_volumes;
 }
 
-/* `complete_ms` is the time up to which the logs of all current nodes have been collected, or 0. */
-static void limits_print(const struct page *page, uint64_t complete_ms)
+static void limits_print(const struct page *page)
 {
     printf("<section><h2>%s</h2><ul>\n",
            SAY(page, "How complete this page is", "Mức độ đầy đủ của thông tin"));
-    size_t omissions = omissions_print(page);
-    if (complete_ms == 0)
+    size_t omissions = 0;
+    bool is_collected = true;
+    for (const struct search *site = page->search; site != NULL; site = site->next) {
+        const struct chain *slowest = slowest_chain(&site->head);
+        is_collected &= slowest != NULL && slowest->collected_ms != 0;
+        omissions += omissions_print(page, site);
+    }
+
+    if (!is_collected)
         printf("<li><b>%s</b>\n", SAY(page, "The logs of some servers have not been collected yet.",
                                       "Nhật ký của một số máy chủ chưa được thu thập."));
     else if (omissions == 0)
@@ -332,8 +342,6 @@ void citizen_page_print(const struct search *search, const char *key, bool group
     struct small_text text;
     localtime_r(&now, &local);
     const struct page page = {search, language, local.tm_gmtoff};
-    const struct chain *slowest = slowest_chain(&search->head);
-    uint64_t complete_ms = slowest != NULL ? slowest->collected_ms : 0;
 
     const char *title =
         SAY(&page, "Who has accessed your data", "Lịch sử truy cập dữ liệu cá nhân");
@@ -365,5 +373,5 @@ void citizen_page_print(const struct search *search, const char *key, bool group
 
     for (int section = 0; section < SECTIONS; section++)
         section_print(&page, (enum access_section)section);
-    limits_print(&page, complete_ms);
+    limits_print(&page);
 }

@@ -7,6 +7,7 @@
 
 #include "client/tools/cli/output/print.h"
 #include "client/tools/ops/audit/archive/files.h"
+#include "client/tools/ops/audit/archive/sites.h"
 #include "client/tools/ops/base/escape.h"
 #include "client/tools/program/jobs/audit_job.h"
 
@@ -23,11 +24,12 @@ const struct chain *slowest_chain(const struct checkpoint *head)
 
 struct period searched_period(const struct search *search)
 {
-    const struct chain *slowest = slowest_chain(&search->head);
-    const bool is_collected = slowest != NULL && slowest->collected_ms != 0;
-    return (struct period){kho_max(search->period.from_ms, search->head.expired_ms),
-                           kho_min(search->period.until_ms,
-                                   is_collected ? slowest->collected_ms : search->head.time_ms)};
+    const uint64_t end_ms =
+        search->until_ms != 0 ? search->until_ms : sites_collected_ms(&search->head);
+    struct period period = {search->period.from_ms, kho_min(search->period.until_ms, end_ms)};
+    for (; search != NULL; search = search->next)
+        period.from_ms = kho_max(period.from_ms, search->head.expired_ms);
+    return period;
 }
 
 bool lacks_end_of(const struct search *search, const struct chain *chain)
@@ -47,7 +49,7 @@ bool search_is_complete(const struct search *search)
                     search->ungrouped_count == 0 && search->damaged_volumes == 0;
     for (uint32_t i = 0; i < search->head.chain_count; i++)
         complete &= !lacks_end_of(search, &search->head.chains[i]);
-    return complete;
+    return complete && (search->next == NULL || search_is_complete(search->next));
 }
 
 static json_t *chain_json(const struct chain *chain)

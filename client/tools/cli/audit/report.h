@@ -15,7 +15,8 @@ struct period searched_period(const struct search *search);
 /* Returns true if a node has left the cluster, and may have logged more in the search's period than
  * the archive has of this chain. A chain without any block is among the gaps instead. */
 bool lacks_end_of(const struct search *search, const struct chain *chain);
-/* Returns true if the archive is known to have all accesses of searched_period(). */
+/* Returns true if the archive and the linked ones are known to have all accesses of
+ * searched_period(). */
 bool search_is_complete(const struct search *search);
 /* Adds the period that the archive covers, and the list `gaps`, to the object `json`. */
 void coverage_json(json_t *json, const struct checkpoint *head, const struct gap *gaps,

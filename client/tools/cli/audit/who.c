@@ -14,17 +14,19 @@
 #include "client/tools/cli/common/named_keys.h"
 #include "client/tools/cli/output/print.h"
 #include "client/tools/ops/audit/archive/search.h"
+#include "client/tools/ops/audit/archive/sites.h"
 #include "client/tools/ops/audit/archive/targets.h"
 #include "client/tools/ops/base/escape.h"
 #include "client/tools/ops/base/key_form.h"
 
-enum { GAPS_SHOWN_MAX = 5 };
+enum { GAPS_SHOWN_MAX = 5, SITES_MAX = 8 };
 
 /* --- Output ----------------------------------------------------------------------------------- */
 
 static const char *collection_name(const struct search *search, const struct access *access)
 {
-    const struct known_collection *known = search_collection(search, access->collection);
+    const struct known_collection *known =
+        search_collection(sites_origin(search, access), access->collection);
     return known != NULL ? known->name : "*";
 }
 
@@ -53,7 +55,7 @@ static json_t *access_json(const struct search *search, const struct access *acc
 {
     struct sender sender = access_sender(access);
     struct small_text time;
-    struct access_nodes logged = access_nodes(access, &search->head);
+    struct access_nodes logged = access_nodes(access, &sites_origin(search, access)->head);
     json_t *nodes = abort_if_null(json_array());
     for (size_t i = 0; i < logged.count; i++)
         json_array_append_new(nodes, json_string(logged.names[i]));
@@ -109,6 +111,43 @@ static json_t *ungrouped_json(const struct search *search)
     return list;
 }
 
+/* Returns what the archive of one site may lack. */
+static json_t *omissions_json(const struct search *search)
+{
+    json_t *json = abort_if_null(json_object());
+    if (!search->events) {
+        json_object_set_new(json, "notes", accesses_json(search, true, SECTION_DIRECT));
+        json_object_set_new(json, "unaudited", unaudited_json(search));
+        json_object_set_new(json, "ungrouped", ungrouped_json(search));
+    }
+    coverage_json(json, &search->head, search->gaps, search->gap_count);
+    return json;
+}
+
+/* Adds the omissions of the other sites to those of the first. */
+static void omissions_join(json_t *json, const struct search *first)
+{
+    for (const struct search *site = first->next; site != NULL; site = site->next) {
+        json_t *other = omissions_json(site), *value;
+        const char *name;
+        json_object_foreach(other, name, value)
+        {
+            json_t *own = json_object_get(json, name);
+            if (json_is_array(own))
+                json_array_extend(own, value);
+            else if (strcmp(name, "breaks") == 0)
+                json_integer_set(own, json_integer_value(own) + json_integer_value(value));
+            else if (strcmp(name, "complete_until_ms") == 0)
+                json_integer_set(own, json_integer_value(own) == 0 || json_integer_value(value) == 0
+                                          ? 0
+                                          : (json_int_t)first->until_ms);
+            else if (json_integer_value(value) > json_integer_value(own))
+                json_integer_set(own, json_integer_value(value));
+        }
+        json_decref(other);
+    }
+}
+
 static void result_print_json(const struct search *search)
 {
     json_t *list = accesses_json(search, false, SECTION_DIRECT);
@@ -116,15 +155,13 @@ static void result_print_json(const struct search *search)
     if (!search->events) {
         json_object_set_new(json, "bulk", accesses_json(search, false, SECTION_BULK));
         json_object_set_new(json, "maintenance", accesses_json(search, false, SECTION_MAINTENANCE));
-        json_object_set_new(json, "notes", accesses_json(search, true, SECTION_DIRECT));
-        json_object_set_new(json, "unaudited", unaudited_json(search));
-        json_object_set_new(json, "ungrouped", ungrouped_json(search));
     }
     const struct period period = searched_period(search);
     json_object_update_new(
         json, abort_if_null(json_pack("{s:I, s:I}", "searched_from_ms", (json_int_t)period.from_ms,
                                       "searched_until_ms", (json_int_t)period.until_ms)));
-    coverage_json(json, &search->head, search->gaps, search->gap_count);
+    json_object_update_new(json, omissions_json(search));
+    omissions_join(json, search);
     print_json_result(json, true);
 }
 
@@ -266,17 +303,8 @@ static void period_print(const struct search *search)
                utc_text(period.until_ms, &until));
 }
 
-static void result_print(const struct search *search)
+static void omissions_print(const struct search *search)
 {
-    if (search->access_count == 0)
-        print_none(search, search->events ? "event" : "access");
-    for (int i = 0; !search->events && search->access_count > 0 && i < SECTIONS; i++)
-        section_print(search, (enum access_section)i);
-    for (size_t i = 0; search->events && i < search->access_count; i++)
-        event_print(search, &search->accesses[i]);
-
-    putchar('\n');
-    period_print(search);
     coverage_print(&search->head, search->gaps, search->gap_count, GAPS_SHOWN_MAX);
 
     if (search->note_count > 0 || search->unaudited_count > 0)
@@ -292,12 +320,30 @@ static void result_print(const struct search *search)
         ungrouped_print(&search->ungrouped[i]);
 }
 
+static void result_print(const struct search *search)
+{
+    if (search->access_count == 0)
+        print_none(search, search->events ? "event" : "access");
+    for (int i = 0; !search->events && search->access_count > 0 && i < SECTIONS; i++)
+        section_print(search, (enum access_section)i);
+    for (size_t i = 0; search->events && i < search->access_count; i++)
+        event_print(search, &search->accesses[i]);
+
+    putchar('\n');
+    period_print(search);
+    for (const struct search *site = search; site != NULL; site = site->next) {
+        if (search->next != NULL)
+            printf("\nIn %s:\n", site->dir);
+        omissions_print(site);
+    }
+}
+
 /* --- The commands ----------------------------------------------------------------------------- */
 
-/* Adds the key or the group of the command line to the search, in one collection. Returns an exit
- * code. */
+/* Adds the key or the group of the command line to the search, in one collection. Sets *is_found if
+ * the archive knows that. Returns an exit code. */
 static int target_add(struct search *search, const struct args *args, const char *collection,
-                      const struct named_keys *keys)
+                      const struct named_keys *keys, bool *is_found)
 {
     bool group = args_flag(args, "group");
     const struct kho_item *key = &keys->items[0];
@@ -324,11 +370,7 @@ static int target_add(struct search *search, const struct args *args, const char
                             "the collection %s has no separator, so it has no groups; give a KEY "
                             "without --group, or see 'Replace a whole collection' in records.md",
                             collection);
-    if (status != 0)
-        return report_error(status,
-                            "no map in the archive has a collection named '%s'; check the name, "
-                            "or run 'kho audit collect' if the collection is new",
-                            collection);
+    *is_found |= status == 0;
     return EXIT_OK;
 }
 
@@ -337,8 +379,17 @@ static int targets_add(struct search *search, const struct args *args,
 {
     char *names = abort_if_null(strdup(args->words[1]));
     int code = EXIT_OK;
-    for (char *rest = names; rest != NULL && code == EXIT_OK;)
-        code = target_add(search, args, strsep(&rest, ","), keys);
+    for (char *rest = names; rest != NULL && code == EXIT_OK;) {
+        const char *name = strsep(&rest, ",");
+        bool is_found = false;
+        for (struct search *site = search; site != NULL && code == EXIT_OK; site = site->next)
+            code = target_add(site, args, name, keys, &is_found);
+        if (code == EXIT_OK && !is_found)
+            code = report_error(KHO_ENOCOLLECTION,
+                                "no map in the archive has a collection named '%s'; check the "
+                                "name, or run 'kho audit collect' if the collection is new",
+                                name);
+    }
     free(names);
     return code;
 }
@@ -352,7 +403,7 @@ static bool shows_record(const struct search *search)
         if (search->accesses[i].section == SECTION_DIRECT &&
             (search->accesses[i].verbs & verbs) != 0)
             return true;
-    return false;
+    return search->next != NULL && shows_record(search->next);
 }
 
 /* Searches the whole archive, whatever the period of the command is. */
@@ -374,6 +425,11 @@ static int find_cb(void *arg, bool groups, const struct kho_item *keys, size_t c
 
         ret_found[i] = shows_record(&search);
         search_fini(&search);
+
+        bool elsewhere = false;
+        if (rc == 0 && original->next != NULL)
+            rc = find_cb(original->next, groups, &keys[i], 1, &elsewhere);
+        ret_found[i] |= elsewhere;
     }
     return rc;
 }
@@ -405,8 +461,9 @@ static int search_report(struct search *search, const struct args *args)
 
     /* A citizen must not learn of a legal hold. The accesses to holds are omitted before the
      * summary, or a break between two lines would reveal one. */
-    if (page)
-        search_omit_holds(search);
+    for (struct search *site = search; page && site != NULL; site = site->next)
+        search_omit_holds(site);
+    sites_join_accesses(search);
 
     /* People get one line for similar accesses, whereas programs get each access. */
     if (!search->events && !args_flag(args, "json"))
@@ -424,46 +481,81 @@ static int search_report(struct search *search, const struct args *args)
 
     if (search->key_names_group)
         report_message("only this exact key was searched; for all keys of its group, use --group");
-    if (search->damaged_volumes > 0)
-        return report_error(KHO_ECHECKSUM,
-                            "parts of the archive are missing or unreadable, so this answer may be "
-                            "incomplete; run 'kho audit verify %s'",
-                            shell_path(args->words[0]).text);
+    for (const struct search *site = search; site != NULL; site = site->next)
+        if (site->damaged_volumes > 0)
+            return report_error(
+                KHO_ECHECKSUM,
+                "parts of the archive are missing or unreadable, so this answer may be "
+                "incomplete; run 'kho audit verify %s'",
+                shell_path(site->dir).text);
     if (search->events || search_is_complete(search))
         return EXIT_OK;
     return report_error(OPS_EUNHEALTHY, "the archive may lack accesses of this period, so there "
                                         "may have been others; the answer says what is missing");
 }
 
+/* Opens an archive as sites[*count], and links it to the previous one. Returns an exit code. */
+static int site_open(struct search *sites, size_t *count, const char *dir, struct period period)
+{
+    if (*count == SITES_MAX)
+        return report_error(OPS_EUSAGE, "a search covers at most %d archives", SITES_MAX);
+
+    struct search *search = &sites[(*count)++];
+    const int status = search_open(search, dir);
+    search->period = period;
+    if (status != 0)
+        return report_unreadable_archive(dir, status);
+
+    for (struct search *other = sites; other < search; other++) {
+        other->next = other + 1;
+        if (kho_id_equal(&other->head.cluster, &search->head.cluster))
+            return report_error(
+                OPS_EUSAGE,
+                "%s and %s are archives of the same cluster; give --archive that of "
+                "another site",
+                other->dir, dir);
+    }
+    return EXIT_OK;
+}
+
 static int search_command(const struct args *args, bool events)
 {
     struct period period = {0, UINT64_MAX};
-    struct search search;
     if (!input_time(args, "since", INPUT_TIME_AGE, &period.from_ms) ||
         !input_time(args, "until", INPUT_TIME_AGE | INPUT_TIME_LAST, &period.until_ms))
         return EXIT_USAGE;
     if (period.from_ms > period.until_ms)
         return report_error(OPS_EUSAGE, "--since is later than --until");
 
-    int status = search_open(&search, args->words[0]);
-    int code = status != 0 ? report_unreadable_archive(args->words[0], status) : EXIT_OK;
-    search.period = period;
-    search.events = events;
+    struct search *sites = abort_if_null(calloc(SITES_MAX, sizeof *sites));
+    size_t count = 0;
+    int code = site_open(sites, &count, args->words[0], period);
+    sites->events = events;
+
+    const char *others = events ? NULL : args_text(args, "archive");
+    char *dirs = others != NULL ? abort_if_null(strdup(others)) : NULL;
+    for (char *rest = dirs; rest != NULL && code == EXIT_OK;)
+        code = site_open(sites, &count, strsep(&rest, ","), period);
 
     struct named_keys keys = {.count = 0};
     if (code == EXIT_OK && !events)
         code = named_keys_read(&keys, args, 2);
     if (code == EXIT_OK && !events)
-        code = targets_add(&search, args, &keys);
+        code = targets_add(sites, args, &keys);
+    for (size_t i = 0; code == EXIT_OK && i < count; i++)
+        search_run(&sites[i]);
+    if (code == EXIT_OK && !events) {
+        sites_find_gaps(sites);
+        code = key_check(sites, args, &keys);
+    }
     if (code == EXIT_OK)
-        search_run(&search);
-    if (code == EXIT_OK && !events)
-        code = key_check(&search, args, &keys);
-    if (code == EXIT_OK)
-        code = search_report(&search, args);
+        code = search_report(sites, args);
 
     named_keys_fini(&keys);
-    search_fini(&search);
+    for (size_t i = 0; i < count; i++)
+        search_fini(&sites[i]);
+    free(sites);
+    free(dirs);
     return code;
 }
 
@@ -486,6 +578,9 @@ static int events_run(const struct args *args)
 static const struct option_spec who_options[] = {
     {"group", NULL, "Show all keys that equal KEY up to the collection's separator."},
     PERIOD_OPTIONS,
+    {"archive", "DIRS",
+     "Also search the archives of other sites, separated by commas. Without them, each period in "
+     "which another site may have served a collection is a gap."},
     {"html", NULL, "Write a printable page for the citizen, with times in the local zone."},
     {"lang", "vi|en", "The language of that page (default: vi)."},
     {"escaped", NULL, "Read keys exactly as kho prints them: %XX stands for one byte."},

@@ -730,6 +730,16 @@ const char *access_action_name(const struct access *access)
     return counts ? "count" : names[access->action];
 }
 
+uint64_t access_map_epoch(const struct access *event)
+{
+    static const char WORDS[] = "map of epoch ";
+    char start[sizeof WORDS + 20] = "";
+    if (event->kind == AUDIT_EVENT && event->action == AUDIT_ACTION_MAP)
+        memcpy(start, event->text->data, kho_min(event->text->len, sizeof start - 1));
+    return strncmp(start, WORDS, strlen(WORDS)) == 0 ? strtoull(start + strlen(WORDS), NULL, 10)
+                                                     : 0;
+}
+
 struct access_nodes access_nodes(const struct access *access, const struct checkpoint *head)
 {
     struct access_nodes nodes = {.count = 0};
@@ -762,7 +772,7 @@ static bool same_sender(const struct access *a, const struct access *b)
 /* A remark that plays one access down must not come to cover another. */
 static bool can_combine(const struct access *a, const struct access *b)
 {
-    return a->section == b->section && a->collection == b->collection &&
+    return a->section == b->section && a->site == b->site && a->collection == b->collection &&
            (a->section == SECTION_DIRECT || a->verbs == b->verbs) &&
            a->unverified == b->unverified && a->upload == b->upload &&
            a->claims_rewrite == b->claims_rewrite && same_sender(a, b);

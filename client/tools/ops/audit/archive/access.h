@@ -48,6 +48,7 @@ struct access {
     bool uncertain;    /* it may concern another group of keys */
     bool unverified;   /* its block is not signed with the node's key */
     uint8_t witnesses; /* a bit for each witness that it covers */
+    uint8_t site;      /* the position of its archive among several (sites.h) */
     uint8_t source_count;
     uint32_t sources[ACCESS_SOURCES_MAX]; /* the shards that logged it, among the head's chains */
 
@@ -135,6 +136,9 @@ struct sender {
 struct sender access_sender(const struct access *access);
 /* Returns the name of a single entry's action, or of an event's. */
 const char *access_action_name(const struct access *access);
+
+/* Returns the epoch of the map that an event describes, or 0. */
+uint64_t access_map_epoch(const struct access *event);
 
 struct access_nodes {
     const char *names[ACCESS_SOURCES_MAX]; /* borrowed from the head */

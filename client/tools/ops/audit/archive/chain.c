@@ -152,6 +152,8 @@ uint64_t archive_breaks(const struct checkpoint *head)
 
 const char *gap_kind(const struct gap *gap)
 {
+    if (gap->elsewhere)
+        return "other_site";
     return gap->uncollected ? "uncollected" : worst_flaw(gap)->kind;
 }
 
@@ -159,6 +161,17 @@ const char *gap_describe(const struct gap *gap, struct gap_text *text)
 {
     struct small_text from, until;
     char expected[64] = "", since[64] = "before ";
+    if (gap->from_ms != 0)
+        snprintf(since, sizeof since, "%s to ", utc_text(gap->from_ms, &from));
+
+    if (gap->elsewhere) {
+        snprintf(text->text, sizeof text->text,
+                 "another site may have served the collection (%s%s UTC); add its archive with "
+                 "--archive",
+                 since, utc_text(gap->until_ms, &until));
+        return text->text;
+    }
+
     if (gap->uncollected) {
         snprintf(text->text, sizeof text->text,
                  "node %s, shard %u: a data directory left the cluster before its log was "
@@ -169,8 +182,6 @@ const char *gap_describe(const struct gap *gap, struct gap_text *text)
 
     if (gap->expected != gap->sequence)
         snprintf(expected, sizeof expected, "; block %" PRIu64 " was expected", gap->expected);
-    if (gap->from_ms != 0)
-        snprintf(since, sizeof since, "%s to ", utc_text(gap->from_ms, &from));
     snprintf(text->text, sizeof text->text, "node %s, shard %u: block %" PRIu64 " %s%s (%s%s UTC)",
              gap->node, gap->shard, gap->sequence, worst_flaw(gap)->problem, expected, since,
              utc_text(gap->until_ms, &until));

@@ -12,6 +12,7 @@ struct gap {
     char node[KHO_PRINCIPAL_NAME_MAX + 1];
     uint16_t shard, flaws;
     bool uncollected; /* the node left before any block was collected; `sequence` is 0 */
+    bool elsewhere;   /* another site may have served (sites.h); only the times are set */
     uint64_t expected, sequence;
     uint64_t from_ms, until_ms;
 };

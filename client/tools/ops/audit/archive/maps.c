@@ -3,9 +3,11 @@
  * is checked and is invalid. */
 #include "client/tools/ops/audit/archive/maps.h"
 
+#include <internal/base/family.h>
 #include <internal/proto/map_signature.h>
 
 #include "client/tools/ops/base/memory.h"
+#include "client/tools/ops/cluster/connection.h"
 
 bool maps_have_key(const struct maps *maps, const struct kho_id *incarnation,
                    const struct kho_id *key_id)
@@ -134,9 +136,52 @@ static bool unseen_add(struct maps *maps, const struct map *map)
     return missing > 0;
 }
 
+/* Returns true if the map has an older collection of the data set, as after a take-over. */
+static bool has_predecessor(const struct map *map, const struct map_collection *collection)
+{
+    for (uint32_t i = 0; i < map->collection_count; i++) {
+        struct map_collection one;
+        map_collection(map, i, &one);
+        if (one.id < collection->id && one.kind == KHO_COLLECTION_ORDINARY && !one.inherited &&
+            family_same_line(one.dataset, collection->dataset))
+            return true;
+    }
+    return false;
+}
+
+/* Adds a turn if the collection is in use, and differs from its data set's latest turn. */
+static void turn_add(struct maps *maps, const struct map *map, const struct map_collection *one)
+{
+    const bool is_mirrored = one->state == KHO_COLLECTION_MIRRORED;
+    maps->has_mirrored |= strcmp(one->name, MIRROR_COLLECTION) == 0;
+    if (one->kind != KHO_COLLECTION_ORDINARY || (one->state != KHO_COLLECTION_LIVE && !is_mirrored))
+        return;
+
+    struct turn *last = NULL;
+    for (size_t i = maps->turn_count; last == NULL && i-- > 0;)
+        if (maps->turns[i].dataset == family_line(one->dataset))
+            last = &maps->turns[i];
+
+    const bool is_away = one->fenced || is_mirrored;
+    if (last == NULL || last->collection != one->id || last->is_away != is_away) {
+        const struct turn turn = {.dataset = family_line(one->dataset),
+                                  .collection = one->id,
+                                  .is_away = is_away,
+                                  .has_arrived = last == NULL && one->inherited &&
+                                                 family_is_root(one->dataset) &&
+                                                 !has_predecessor(map, one),
+                                  .epoch = map->epoch,
+                                  .at_ms = kho_min(map->changed_ms, ARCHIVE_TIME_MAX_MS),
+                                  .after_epoch = maps->epoch,
+                                  .after_ms = maps->changed_ms};
+        *(last = ARRAY_PUSH(maps->turns, maps->turn_count)) = turn;
+    }
+    memcpy(last->name, one->name, sizeof last->name);
+}
+
 bool maps_add(struct maps *maps, const struct map *map)
 {
-    size_t before = maps->key_count + maps->collection_count;
+    size_t before = maps->key_count + maps->collection_count + maps->turn_count;
     maps->scheme = map_key_scheme(map, 0);
     bool changed = map->feature_level > maps->feature_level;
     maps->feature_level = (uint16_t)kho_max(maps->feature_level, map->feature_level);
@@ -155,11 +200,13 @@ bool maps_add(struct maps *maps, const struct map *map)
         map_collection(map, i, &collection);
         changed |= setting_add(maps, &collection, kho_min(map->changed_ms, ARCHIVE_TIME_MAX_MS));
         maps_add_collection(maps, collection, map->epoch, 0);
+        turn_add(maps, map, &collection);
     }
 
     departures_add(maps, map);
     changed |= unseen_add(maps, map);
-    return changed || maps->key_count + maps->collection_count > before;
+    maps->epoch = map->epoch;
+    return changed || maps->key_count + maps->collection_count + maps->turn_count > before;
 }
 
 int maps_hash_add(const struct crypto *crypto, const struct map *map,
@@ -213,5 +260,6 @@ void maps_fini(struct maps *maps)
     free(maps->collections);
     free(maps->unaudited);
     free(maps->unseen);
+    free(maps->turns);
     *maps = (struct maps){0};
 }

@@ -16,6 +16,17 @@ struct unaudited_period {
     uint64_t until_ms; /* UINT64_MAX if no later map turns auditing on */
 };
 
+/* A map in which a data set has come into service, has left it, or has another collection. */
+struct turn {
+    uint64_t dataset;            /* its line (family.h) */
+    char name[KHO_NAME_MAX + 1]; /* the last one before its next turn */
+    uint32_t collection;
+    bool is_away;     /* it is fenced, or a mirror's copy */
+    bool has_arrived; /* a restore or a mirror has filled it, and no earlier collection is known */
+    uint64_t epoch, at_ms;          /* of that map */
+    uint64_t after_epoch, after_ms; /* of the previous one, or 0 */
+};
+
 /* A zeroed struct is empty. */
 struct maps {
     struct known_key {
@@ -43,14 +54,17 @@ struct maps {
         uint64_t from_ms, until_ms; /* the times of the two maps */
     } *unseen;
     size_t unseen_count;
+    struct turn *turns; /* in the order of their maps */
+    size_t turn_count;
+    bool has_mirrored;        /* the cluster has been a mirror's target */
     struct key_scheme scheme; /* has the cluster's seed and partitions */
-    uint32_t last_id;       /* no collection that is created later has such an id, or a lower one */
-    uint64_t changed_ms;    /* of the latest map */
-    uint16_t feature_level; /* the highest of any map */
+    uint32_t last_id; /* no collection that is created later has such an id, or a lower one */
+    uint64_t epoch, changed_ms; /* of the latest map */
+    uint16_t feature_level;     /* the highest of any map */
 };
 
 /* Adds the keys, the names and the audit settings of a map. Returns true if one of them is new, or
- * if it raises the feature level, or shows that a collection may have been missed. */
+ * if it raises the feature level, has a turn, or shows that a collection may have been missed. */
 bool maps_add(struct maps *maps, const struct map *map);
 /* Adds a collection as it was in `epoch`, unless its latest entry says the same.
  * `gone_ms` is 0 unless it is known to have left the map. */

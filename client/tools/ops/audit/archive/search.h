@@ -11,7 +11,8 @@
 struct search {
     /* The caller may change these after search_open(), and before search_add(). */
     struct period period;
-    bool events; /* find the events too */
+    bool events;         /* find the events too */
+    struct search *next; /* the same search in another site's archive (sites.h), or NULL */
 
     /* The results. */
     /* The names that search_add() was given, and those of the other data sets that it has added:
@@ -38,6 +39,9 @@ struct search {
     size_t gap_count;
     uint32_t damaged_volumes; /* the number of volumes that are missing or partly unreadable */
     bool key_names_group;     /* a searched key has no separator, so the user may mean a group */
+
+    uint64_t
+        until_ms; /* how far the archives of all sites reach together, or 0 for this one's end */
 
     const char *dir; /* that of search_open() */
 

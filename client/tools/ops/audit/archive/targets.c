@@ -254,6 +254,7 @@ int search_add(struct search *search, const char *collection, struct crypto_byte
         if (target->known == NULL || strcmp(target->known->name, name) != 0)
             target->known = known;
         target->given_name = name_add(search, name);
+        target->is_named |= strcmp(known->name, collection) == 0;
 
         /* A range that includes the key may be listed under its partition, or may span several. */
         search->wanted[target->partition] = search->wanted[BUCKET_WIDE] = true;
@@ -345,5 +346,5 @@ bool search_reveals_case(const struct search *search, const char *text)
             if ((at == text || !same_word(at[-1], *at)) && !same_word(at[len - 1], at[len]))
                 return true;
     }
-    return false;
+    return search->next != NULL && search_reveals_case(search->next, text);
 }

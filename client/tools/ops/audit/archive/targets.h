@@ -14,6 +14,7 @@ struct search_target {
     uint16_t partition;
     struct key_fingerprint first, last, from, to;
     bool is_group;
+    bool is_named; /* it is no copy or hold of the collection that the user has named */
 };
 
 /* Adds a key, or the group of a key, in every collection that has ever had this name, and in their
@@ -33,7 +34,8 @@ const char *search_given_name(const struct search *search, uint32_t id);
 /* Removes the legal holds from the results, with their accesses, the reads that have filled them,
  * and the actors that name their cases. */
 void search_omit_holds(struct search *search);
-/* Returns true if a whole word or number of the text is the case id of a hold in the archive. */
+/* Returns true if a whole word or number of the text is the case id of a hold in the archive,
+ * or in that of a linked search. */
 bool search_reveals_case(const struct search *search, const char *text);
 
 #endif

@@ -11,8 +11,6 @@
 /* A map has its signer's time, and an event that of a node, which may get the map late. */
 enum { SLACK_MS = 3600 * 1000 };
 
-#define EPOCH_WORDS "map of epoch "
-
 static struct period period_of_stretch(const struct unseen_stretch *stretch)
 {
     const uint64_t from_ms = kho_min(stretch->from_ms, stretch->until_ms);
@@ -32,12 +30,12 @@ static const struct unseen_stretch *stretch_of(const struct maps *signed_maps, u
     return NULL;
 }
 
-static void event_read(struct maps *maps, const struct maps *signed_maps, struct crypto_bytes body)
+static void event_read(struct maps *maps, const struct maps *signed_maps,
+                       const struct access *event)
 {
-    char *text = abort_if_null(strndup((const char *)body.data, body.len));
-    const bool has_epoch = strncmp(text, EPOCH_WORDS, strlen(EPOCH_WORDS)) == 0;
-    const uint64_t epoch = has_epoch ? strtoull(text + strlen(EPOCH_WORDS), NULL, 10) : 0;
-    for (char *rest = text; has_epoch && rest != NULL;) {
+    char *text = abort_if_null(strndup((const char *)event->text->data, event->text->len));
+    const uint64_t epoch = access_map_epoch(event);
+    for (char *rest = text; rest != NULL;) {
         const char *statement = strsep(&rest, ":;");
         struct map_collection one;
         if (statement[0] != ' ' || !audit_collection_parse(statement + 1, &one))
@@ -70,8 +68,8 @@ void unseen_find(struct search *search)
         search_run(&events);
 
     for (size_t i = 0; i < events.access_count; i++)
-        if (events.accesses[i].kind == AUDIT_EVENT && events.accesses[i].action == AUDIT_ACTION_MAP)
-            event_read(&search->maps, &events.maps, *events.accesses[i].text);
+        if (access_map_epoch(&events.accesses[i]) != 0)
+            event_read(&search->maps, &events.maps, &events.accesses[i]);
     search->lacks_events = status != 0 || events.damaged_volumes > 0;
     search_fini(&events);
 }

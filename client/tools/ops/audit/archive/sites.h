@@ -1,0 +1,28 @@
+/* sites.h: finds the periods in which another site may have served a searched collection, and joins
+ * the searches of several sites.
+ *
+ * A data set is *away* while it is fenced or a mirror's copy, and before a restore or a mirror has
+ * brought it to the cluster. The accesses of that time are in another cluster's archive. */
+#ifndef KHO_CLIENT_TOOLS_OPS_AUDIT_ARCHIVE_SITES_H
+#define KHO_CLIENT_TOOLS_OPS_AUDIT_ARCHIVE_SITES_H
+
+#include "client/tools/ops/audit/archive/search.h"
+
+/* Returns the time up to which an archive has the logs of all current nodes. If one has never been
+ * collected, that is the time of the archive. */
+uint64_t sites_collected_ms(const struct checkpoint *head);
+
+/* Call this once after search_run() of `first`, and of the searches that are linked to it by
+ * `next`, which are of different clusters. Each search gets a gap for each period in which a data
+ * set with one of its names was away, as far as no other archive covers that. It also sets their
+ * `until_ms`.
+ */
+void sites_find_gaps(struct search *first);
+
+/* Moves the accesses of the linked searches to `first`, in the order of their times. */
+void sites_join_accesses(struct search *first);
+
+/* Returns the search that has found one of the accesses of `first`. */
+const struct search *sites_origin(const struct search *first, const struct access *access);
+
+#endif

@@ -1,0 +1,105 @@
+"""A period in which another site may have served a collection is a gap in a search, unless that site's archive is
+searched too."""
+
+import pytest
+
+from harness import KHO, moment, run, say
+from identity_test import back_up, fill, mirror
+from restore_test import ca, new  # noqa: F401 (fixtures)
+
+
+def collect(site, archive):
+    moment()  # A node buffers its entries for 100 ms.
+    site.kho("audit", "collect", archive, who="auditor/main")
+
+
+def who(archive, *options, expect):
+    return run(KHO, "audit", "who", archive, "people", "p1", *options, expect=expect)
+
+
+def answer(archive, *options, expect):
+    """Returns the kinds of the gaps, and the officials who have read the record."""
+    result = who(archive, "--json", *options, expect=expect).json()
+    return [gap["kind"] for gap in result["gaps"]], [row["actor"] for row in result["accesses"] if row["service"] == "tax"]
+
+
+def read(site, actor):
+    site.kho("get", "people", "p1", "--actor", actor, who="service/tax")
+
+
+def switch(source, target):
+    source.kho("cluster", "fence", "--yes")
+    mirror(source, target)
+    target.kho("mirror", "promote", "--accept-grants", "--yes")
+
+
+@pytest.fixture
+def main(new, ca):
+    ca.issue("auditor", "main")
+    site = new()
+    fill(site, "people", "real")
+    site.grant("tax", "people", "read")
+    collect(site, "main")
+    read(site, "before")
+    return site
+
+
+@pytest.mark.parametrize("is_collected", (True, False), ids=("collected", "missed"))
+def test_a_failover_is_a_gap_without_the_archive_of_the_spare_site(main, new, is_collected):
+    spare = new()
+    mirror(main, spare)
+    before = moment()
+    switch(main, spare)
+    began = moment()
+    read(spare, "meanwhile")
+    collect(spare, "spare")
+    if is_collected:
+        collect(main, "main")
+        assert answer("main", expect=8) == (["other_site"], ["before"])
+        assert answer("spare", expect=8) == (["other_site"], ["meanwhile"])
+        assert answer("main", "--archive", "spare", expect=0) == ([], ["before", "meanwhile"])
+
+    read(spare, "later")
+    ended = moment()
+    mirror(spare, main, "--take-over")
+    switch(spare, main)
+    after = moment()
+    read(main, "after")
+    collect(main, "main")
+    assert answer("main", expect=8) == (["other_site"], ["before", "after"])
+    assert answer("main", "--since", began, "--until", ended, expect=8) == (["other_site"], [])
+    assert answer("main", "--until", before, expect=0) == ([], ["before"])
+    assert answer("main", "--since", after, expect=0) == ([], ["after"])
+    assert "--archive" in who("main", expect=8).text
+    assert "Another site may have served" in who("main", "--html", "--lang", "en", expect=8).text
+
+    say("an outdated archive closes only a part of the gap")
+    assert answer("main", "--archive", "spare", expect=8) == (["other_site"], ["before", "meanwhile", "after"])
+    collect(spare, "spare")
+    for first, second in ("main", "spare"), ("spare", "main"):
+        assert answer(first, "--archive", second, expect=0) == ([], ["before", "meanwhile", "later", "after"])
+    page = who("main", "--archive", "spare", "--html", "--lang", "en", expect=0).text
+    assert "meanwhile" in page and "no known gap" in page
+    assert "the same cluster" in " ".join(who("main", "--archive", "main", expect=2).text.split())
+
+
+def test_the_gap_begins_with_the_outage_and_a_test_cluster_does_not_close_it(main, new):
+    back_up(main)
+    trial = new()
+    trial.restore()
+    collect(trial, "trial")
+
+    before = moment()
+    main.node.stop()
+    began, ended = moment(), moment()
+    main.node.start()
+    main.kho("cluster", "fence", "--yes")
+    collect(main, "main")
+    collect(trial, "trial")
+    assert answer("main", "--until", before, expect=0) == ([], ["before"])
+    for options in (), ("--archive", "trial"):
+        assert answer("main", "--since", began, "--until", ended, *options, expect=8) == (["other_site"], [])
+
+    say("the accesses from before a restore are in the archive of the saved cluster")
+    assert answer("trial", "--until", before, expect=8) == (["other_site"], [])
+    assert answer("trial", "--archive", "main", "--until", before, expect=0) == ([], ["before"])
