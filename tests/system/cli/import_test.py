@@ -46,15 +46,21 @@ def values(cluster, collection):
 def split_records(file):
     """Returns the records of a .kho file, each including its header line."""
     found = []
+    file = file.partition(b"\n")[2]
     while file:
         header = file.index(b"\n") + 1
         if file.startswith(b"end "):
             break
-        key, value, _ = file[:header].split()
+        key, value, *_ = file[:header].split()
         end = header + int(key) + int(value) + 1
         found.append(file[:end])
         file = file[end:]
     return found
+
+
+def without_ages(file):
+    """Returns the sorted lengths and contents of the records. An import may round their births up."""
+    return sorted((record.split()[:2], record.partition(b"\n")[2]) for record in split_records(file))
 
 
 @pytest.fixture(scope="module")
@@ -126,7 +132,7 @@ def test_records_format_preserves_any_key_and_any_value(cluster, backup):
     assert (got["stored"], got["failed"]) == (7, 0), "all records are imported: %s" % got
     cluster.kho("export", "restored", second)
     written = Path(backup).read_bytes()
-    assert sorted(split_records(written)) == sorted(split_records(Path(second).read_bytes())), \
+    assert without_ages(written) == without_ages(Path(second).read_bytes()), \
         "the second export has the same records, in any order"
     for key, value in ODD_RECORDS.items():
         assert cluster.kho("get", "restored", key, "--escaped").out == value, "the value of " + key[:20]
@@ -169,9 +175,10 @@ def test_export_follows_links_and_preserves_permissions(cluster, backup):
 @pytest.mark.quick
 @pytest.mark.parametrize("name", ["flipped", "cut", "between"])
 def test_corrupt_or_truncated_records_file_is_imported_up_to_the_damage_only_on_request(cluster, notes, name):
-    at = len(b"".join(split_records(notes)[:2501])) - 2
+    start = notes.index(b"\n") + 1
+    at = start + len(b"".join(split_records(notes)[:2501])) - 2
     flipped = notes[:at] + bytes([notes[at] ^ 1]) + notes[at + 1:]
-    between = notes[:len(b"".join(split_records(notes)[:2500]))]
+    between = notes[:start + len(b"".join(split_records(notes)[:2500]))]
     content = {"flipped": flipped, "cut": notes[:at], "between": between}[name]
     file = write(name + ".kho", content)
     assert counts(cluster, name, file, "--create", expect=6)["stored"] == 0

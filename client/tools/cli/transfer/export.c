@@ -155,7 +155,8 @@ const struct command command_export = {
         "formula gets a mark, also after a comma, semicolon, tab, | or line break within a cell. "
         "The mark is an apostrophe and the invisible character U+2060, and an import removes "
         "it.\n\n"
-        "The format 'records' (.kho) holds any key and value, but no versions or settings. "
+        "The format 'records' (.kho) holds any key and value, with its age and its collection's "
+        "family, but no versions or settings. "
         "For a backup, use 'kho backup create'.",
     .examples = "kho export notes notes.kho\n"
                 "kho export people - --format csv | gzip > people.csv.gz",

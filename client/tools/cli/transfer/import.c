@@ -517,7 +517,8 @@ const struct command command_import = {
         "Erased keys are left out, and the first 100 are named. Each one that nevertheless has the "
         "file's value is reported. In both cases the exit code is 8, unless a record has failed. "
         "A .kho file shows which records were written after their key's last erasure, and those "
-        "are imported.",
+        "are imported. The erasures of its original collection apply too, if that is in this "
+        "cluster, and its records keep their ages for a retention.",
     .examples = "kho import people people.csv --key id --create --plan\n"
                 "kho import people people.csv --key id --create\n"
                 "kho import notes notes.kho",

@@ -21,7 +21,7 @@
 #define FORMAT_BOM "\xEF\xBB\xBF" /* the byte order mark of UTF-8 */
 
 enum {
-    FORMAT_PREFIX_MAX = KHO_KEY_MAX + 96,
+    FORMAT_PREFIX_MAX = KHO_KEY_MAX + 112,
     FORMAT_MESSAGE_MAX = 900,
     FORMAT_TERMINATORS_MAX = 8, /* after a value: "\r\n", plus an empty line for deb822 */
     FORMAT_CHUNK = 256 << 10    /* minimum space that splitter_reserve() returns */
@@ -38,6 +38,9 @@ struct format_record {
     /* The version of the key's latest erasure, if the exporting cluster knew that, and the record
      * is newer (R14.19). Otherwise it is zero. Only the "records" format has it. */
     struct kho_version after_erasure;
+    /* When the value was first written (base/aged_version.h), in seconds since 1970, or 0. Only the
+     * "records" format has it. */
+    uint32_t born_s;
     uint64_t line; /* the line on which the record starts */
 };
 
@@ -68,6 +71,10 @@ struct format {
 
 extern const struct format format_deb822, format_json, format_jsonl, format_csv, format_tsv,
     format_lines, format_records;
+
+/* Writes the first line of a file in the "records" format, which names the data set of the exported
+ * collection. Returns its length. */
+size_t format_records_first_line(uint64_t dataset, uint8_t to[FORMAT_PREFIX_MAX]);
 
 /* Returns the format with this name, or NULL. */
 const struct format *format_find(const char *name);
@@ -140,6 +147,7 @@ struct splitter {
     unsigned mode;    /* json: state of the scan */
     bool header_done; /* csv: the first row was read; records: the last line was read */
     size_t records;   /* json, records: the number of records read */
+    uint64_t dataset; /* records: that of the first line, or 0 */
     size_t columns[KEY_FIELDS_MAX]; /* csv: the column of each field of the key */
     struct csv_dialect csv;
     struct csv_scan csv_scan;

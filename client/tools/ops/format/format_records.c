@@ -1,15 +1,19 @@
 /* format_records.c: the format "records". It stores keys and values, which may contain any bytes.
  *
- *      <key length> <value length> [<expiry> ][after <erasure> ]<32 hex digits>\n
+ *      kho records 2 <data set> <16 hex digits>\n
+ *      <key length> <value length> [<expiry> ][born <birth> ][after <erasure> ]<32 hex digits>\n
  *      <key><value>\n
  *      end <number of records>\n
  *
- * The first line is a record's header, and the third is the last line of the file. The numbers are
- * decimal, without leading zeros. A key has 1 to 1,024 bytes, and a value 0 to 16 MiB. The expiry
- * is in seconds since 1970, and is omitted if the record has none. The erasure is `after_erasure`
- * in 24 hex digits, 16 for the counter and 8 for the writer, and is omitted if that is zero. The
- * last hex digits are XXH3_128bits_withSeed(value, XXH3_64bits(key) + expiry + counter + writer *
- * 2^32), high half first. All hex digits are lowercase. The file contains nothing else.
+ * The first line has the format's number, the data set of the exported collection in 16 hex digits,
+ * and the XXH3-64 of the text before its last word. Format 1 has neither that line nor any birth.
+ * The second line is a record's header, and the fourth is the last line of the file. The numbers
+ * are decimal, without leading zeros. A key has 1 to 1,024 bytes, and a value 0 to 16 MiB. The
+ * expiry and the birth are in seconds since 1970, and each is omitted if it is 0. The erasure is
+ * `after_erasure` in 24 hex digits, 16 for the counter and 8 for the writer, and is omitted if that
+ * is zero. The last hex digits are XXH3_128bits_withSeed(value, XXH3_64bits(key) + expiry + counter
+ * + (writer + birth) * 2^32), high half first. All hex digits are lowercase. The file contains
+ * nothing else.
  *
  * The current record's header is parsed again whenever more bytes arrive. Once the record is
  * complete, its hash is verified, and the key and value are returned without copying.
@@ -22,6 +26,7 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include <internal/base/base.h>
@@ -30,18 +35,21 @@
 enum {
     HASH_DIGITS = 32,
     ERASURE_LEN = 6 + 16 + 8 + 1, /* with its prefix and its space */
-    /* "1024 16777216 4294967295 after …\n" */
-    HEADER_MAX = 4 + 1 + 8 + 1 + 10 + 1 + ERASURE_LEN + HASH_DIGITS + 1
+    /* "1024 16777216 4294967295 born 4294967295 after …\n" */
+    HEADER_MAX = 4 + 1 + 8 + 1 + 10 + 1 + 5 + 10 + 1 + ERASURE_LEN + HASH_DIGITS + 1
 };
 static_assert(HEADER_MAX + KHO_KEY_MAX <= FORMAT_PREFIX_MAX, "a header and its key must fit");
 
-static const char TRAILER_PREFIX[] = "end ", ERASURE_PREFIX[] = "after ",
+#define FIRST_PREFIX "kho records "
+#define FIRST_WORDS  FIRST_PREFIX "2 "
+
+static const char TRAILER_PREFIX[] = "end ", BIRTH_PREFIX[] = "born ", ERASURE_PREFIX[] = "after ",
                   DIGITS[] = "0123456789abcdef";
 
 /* A parsed header. Offsets are relative to the record's first byte. */
 struct record_offsets {
     size_t key, value, end; /* `end` is the end of the value, where a newline follows */
-    size_t expires_s;
+    size_t expires_s, born_s;
     struct kho_version after_erasure;
     /* If `last` is set, the line is not a header but the file's final "end" line. `key` is then the
      * offset of its end, and `records` is the count that it states. */
@@ -53,7 +61,8 @@ struct record_offsets {
 static void hash_text(const struct format_record *record, char to[HASH_DIGITS])
 {
     uint64_t seed = XXH3_64bits(record->key, record->key_len) + record->expires_s +
-                    record->after_erasure.counter + ((uint64_t)record->after_erasure.writer << 32);
+                    record->after_erasure.counter +
+                    (((uint64_t)record->after_erasure.writer + record->born_s) << 32);
     XXH128_hash_t hash = XXH3_128bits_withSeed(record->value, record->value_len, seed);
     for (int i = 0; i < HASH_DIGITS / 2; i++) {
         to[i] = DIGITS[hash.high64 >> (60 - 4 * i) & 15];
@@ -85,6 +94,13 @@ static const uint8_t *parse_number(const uint8_t *at, size_t *ret_number)
     bool valid = at > first && at - first <= 10 && (*first != '0' || at - first == 1);
     *ret_number = number;
     return valid && *at == ' ' ? at + 1 : NULL;
+}
+
+/* Works like parse_number() for a time, which is never 0. */
+static const uint8_t *parse_time(const uint8_t *at, size_t *ret_s)
+{
+    at = parse_number(at, ret_s);
+    return *ret_s != 0 && *ret_s <= UINT32_MAX ? at : NULL;
 }
 
 /* Parses the ERASURE_LEN bytes of an erasure. Returns false if they are something else. */
@@ -139,14 +155,16 @@ static bool parse_header(const struct splitter *s, struct record_offsets *ret_of
         return true;
     }
 
-    /* The header has the lengths of the key and the value, two optional fields, and the hash.
+    /* The header has the lengths of the key and the value, three optional fields, and the hash.
      * Any other line keeps the problem that was set above. */
     if (newline == NULL || (at = parse_number(at, &key_len)) == NULL ||
         (at = parse_number(at, &value_len)) == NULL)
         return true;
-    if (newline - at > HASH_DIGITS && *at != (uint8_t)*ERASURE_PREFIX &&
-        ((at = parse_number(at, &ret_offsets->expires_s)) == NULL || ret_offsets->expires_s == 0 ||
-         ret_offsets->expires_s > UINT32_MAX))
+    if (newline - at > HASH_DIGITS && *at <= '9' &&
+        (at = parse_time(at, &ret_offsets->expires_s)) == NULL)
+        return true;
+    if (newline - at > HASH_DIGITS && memcmp(at, BIRTH_PREFIX, strlen(BIRTH_PREFIX)) == 0 &&
+        (at = parse_time(at + strlen(BIRTH_PREFIX), &ret_offsets->born_s)) == NULL)
         return true;
     if (newline - at == ERASURE_LEN + HASH_DIGITS && parse_erasure(at, &ret_offsets->after_erasure))
         at += ERASURE_LEN;
@@ -162,6 +180,50 @@ static bool parse_header(const struct splitter *s, struct record_offsets *ret_of
     ret_offsets->value = ret_offsets->key + key_len;
     ret_offsets->end = ret_offsets->value + value_len;
     return true;
+}
+
+static int fail_damaged(struct splitter *s, uint64_t line, const char *problem)
+{
+    return splitter_fail(s, line, -EINVAL,
+                         "%s: the file is damaged or truncated here; the rest is skipped, so "
+                         "import another copy",
+                         problem);
+}
+
+size_t format_records_first_line(uint64_t dataset, uint8_t to[FORMAT_PREFIX_MAX])
+{
+    char *text = (char *)to;
+    const size_t len = (size_t)snprintf(text, HEADER_MAX, FIRST_WORDS "%016" PRIx64 " ", dataset);
+    return len + (size_t)snprintf(text + len, HEADER_MAX, "%016" PRIx64 "\n",
+                                  (uint64_t)XXH3_64bits(text, len));
+}
+
+/* Reads the first line, unless the file is of format 1, which never begins with that letter. */
+static int records_start(struct splitter *s)
+{
+    char line[HEADER_MAX + 1] = "";
+    const size_t buffered = kho_min(s->end - s->begin, HEADER_MAX);
+    memcpy(line, s->bytes + s->begin, buffered);
+    if (memchr(line, '\n', buffered) == NULL && buffered < HEADER_MAX && !s->ended)
+        return 0;
+    if (line[0] != FIRST_PREFIX[0])
+        return 1;
+
+    uint8_t expected[FORMAT_PREFIX_MAX];
+    const uint64_t dataset = strtoull(line + strlen(FIRST_WORDS), NULL, 16);
+    const size_t len = format_records_first_line(dataset, expected);
+    size_t number = 0;
+    if (strncmp(line, FIRST_PREFIX, strlen(FIRST_PREFIX)) == 0 &&
+        parse_number((const uint8_t *)line + strlen(FIRST_PREFIX), &number) != NULL && number > 2)
+        return splitter_fail(s, s->line, -EINVAL,
+                             "the file has a later format; import it with a later kho");
+    if (memcmp(line, expected, len) != 0)
+        return fail_damaged(s, s->line, "this line is not the first one of an export");
+
+    s->dataset = dataset;
+    s->scan = s->begin + len;
+    splitter_skip(s, s->scan);
+    return 1;
 }
 
 static bool records_scan(struct splitter *s)
@@ -220,6 +282,7 @@ static int records_key(struct splitter *s, struct format_record *record)
         record->value = bytes + offsets.value;
         record->value_len = offsets.end - offsets.value;
         record->expires_s = (uint32_t)offsets.expires_s;
+        record->born_s = (uint32_t)offsets.born_s;
         record->after_erasure = offsets.after_erasure;
         hash_text(record, hash);
 
@@ -233,10 +296,7 @@ static int records_key(struct splitter *s, struct format_record *record)
         s->records++;
         return 1;
     }
-    return splitter_fail(s, record->line, -EINVAL,
-                         "%s: the file is damaged or truncated here; the rest is skipped, so "
-                         "import another copy",
-                         problem);
+    return fail_damaged(s, record->line, problem);
 }
 
 static size_t records_write_prefix(const struct format_record *record,
@@ -247,6 +307,8 @@ static size_t records_write_prefix(const struct format_record *record,
     uint8_t *hash = write_number(write_number(to, record->key_len), record->value_len);
     if (record->expires_s != 0)
         hash = write_number(hash, record->expires_s);
+    if (record->born_s != 0)
+        hash = write_number(mempcpy(hash, BIRTH_PREFIX, strlen(BIRTH_PREFIX)), record->born_s);
     if (record->after_erasure.counter != 0)
         hash +=
             snprintf((char *)hash, ERASURE_LEN + 1, "%s%016" PRIx64 "%08" PRIx32 " ",
@@ -265,6 +327,7 @@ const struct format format_records = {
     .no_fields_reason = "the records format already contains the keys",
     .write_prefix = records_write_prefix,
     .trailer_prefix = TRAILER_PREFIX,
+    .start = records_start,
     .scan = records_scan,
     .key = records_key,
 };

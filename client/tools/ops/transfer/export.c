@@ -3,7 +3,8 @@
  * output under the lock.
  *
  * The format "records" notes each record that is newer than an erasure of its key. An import can
- * then tell a new registration from an erased record (R14.19).
+ * then tell a new registration from an erased record (R14.19). It also has the data set, whose
+ * erasures an import applies under any name, and the age of each record, for the retention.
  *
  * Failure: a record that is unreadable or not valid in the format is reported and omitted, and the
  * export continues. */
@@ -14,6 +15,7 @@
 #include <string.h>
 
 #include <internal/api/label.h>
+#include <internal/base/aged_version.h>
 
 #include "client/tools/ops/base/atomic_file.h"
 #include "client/tools/ops/base/directory.h"
@@ -33,6 +35,7 @@ struct exporting {
     struct splitter_options validation;
     struct csv_layout layout; /* what to write for csv and tsv */
     int status;               /* the first error of a page */
+    uint64_t dataset;         /* for the format "records" */
     uint32_t call_counter;    /* all lanes start with it */
     bool ledger_is_loaded;    /* `ledger` needs no lock */
     /* While the lanes run, their lock guards these members. */
@@ -40,7 +43,7 @@ struct exporting {
     FILE *out;
     struct export_counts counts;
     uint32_t collection; /* the id of the collection that the lanes read, or 0 */
-    bool header_due;     /* the CSV header has yet to be written */
+    bool header_due;     /* the CSV header or the first line has yet to be written */
     int write_error;     /* 0 or -errno */
 };
 
@@ -121,7 +124,7 @@ static void append_row(struct export_lane *own, const uint8_t *bytes, size_t len
     append(own, done, (size_t)(bytes + len - done));
 }
 
-/* Writes what precedes the rows of csv or tsv. If the names of the columns are not known, the
+/* Writes what precedes the records of a format. If the names of the columns are not known, the
  * header gets `columns` generated names: column1, column2 and so on. */
 static void write_header(struct exporting *ex, size_t columns)
 {
@@ -129,6 +132,12 @@ static void write_header(struct exporting *ex, size_t columns)
     struct export_lane own = {.ex = ex};
     char text[32];
     ex->header_due = false;
+    if (ex->format == &format_records) {
+        uint8_t first[FORMAT_PREFIX_MAX];
+        write_out(ex, first, format_records_first_line(ex->dataset, first));
+        return;
+    }
+
     if (layout->has_bom)
         write_out(ex, FORMAT_BOM, strlen(FORMAT_BOM));
     if (ex->options->no_header)
@@ -272,11 +281,14 @@ static void export_record(struct export_lane *own, const struct kho_result *resu
         return;
     }
 
+    /* The birth is rounded up, so that no retention ends early. */
+    const uint64_t born_s = (aged_born_ms(result->version) + 999) / 1000;
     struct format_record record = {.key = result->key,
                                    .key_len = result->key_len,
                                    .value = result->value,
                                    .value_len = result->value_len,
                                    .expires_s = result->expires_s,
+                                   .born_s = (uint32_t)kho_min(born_s, UINT32_MAX),
                                    .after_erasure = erasure_before(own, result)};
     /* A line end after a JSON value is not part of it. */
     while (format_is_json(ex->format) && record.value_len > 0 &&
@@ -455,7 +467,8 @@ static int export_pages(struct exporting *ex)
         write_out(ex, ex->counts.records == 0 ? "[]\n" : "\n]\n", 3);
 
     /* The first record writes the header, so it is still due only in an empty export. */
-    if (is_complete(ex) && ex->header_due && ex->layout.header != NULL && !ex->options->no_header)
+    const bool has_csv_header = ex->layout.header != NULL && !ex->options->no_header;
+    if (is_complete(ex) && ex->header_due && (has_csv_header || ex->format == &format_records))
         write_header(ex, 0);
     if (is_complete(ex) && ex->format->trailer_prefix != NULL) {
         char last[64];
@@ -662,12 +675,15 @@ static int prepare_csv(struct exporting *ex, struct splitter_options *validator,
     return 0;
 }
 
-/* Reads the collection's ledger, if the export can use it. No ledger applies to a legal hold. */
+/* Notes the collection's data set, and reads its ledger if the export can use it. No ledger applies
+ * to a legal hold. */
 static int prepare_ledger(struct exporting *ex, struct ops_error *error)
 {
     const char *name = ex->options->collection;
     const struct kho_collection_info *settings = connection_collection(ex->connection, name);
     int rc = 0;
+    ex->dataset = settings != NULL ? settings->dataset : 0;
+    ex->header_due |= ex->format == &format_records;
     if (ex->format == &format_records && settings != NULL &&
         settings->kind == KHO_COLLECTION_ORDINARY)
         rc = ledger_view_update_for_bulk(&ex->ledger, ex->connection,

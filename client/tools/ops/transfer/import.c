@@ -27,6 +27,7 @@
 #include <string.h>
 
 #include <internal/base/clock.h>
+#include <internal/base/family.h>
 
 #include "client/tools/ops/base/escape.h"
 #include "client/tools/ops/base/memory.h"
@@ -496,10 +497,10 @@ static void send_current(struct import *im)
      * plan, for the sizes of the records. A plain put needs
      * none if all records are stored without the guard. If the keys are probably new, a conditional
      * put saves the round trip of the stat. */
-    batch->step = batch->has_erased || im->plan != NULL ? BATCH_STAT
-                  : batch->store_all && !batch->guarded ? BATCH_PUT
-                  : im->keys_are_new                    ? BATCH_CREATE
-                                                        : BATCH_STAT;
+    batch->step = batch->has_erased || im->plan != NULL              ? BATCH_STAT
+                  : batch->store_all && !batch_is_conditional(batch) ? BATCH_PUT
+                  : im->keys_are_new                                 ? BATCH_CREATE
+                                                                     : BATCH_STAT;
     batch_continue(batch);
 }
 
@@ -925,6 +926,37 @@ static void store_records(struct import *im)
     uv_run(&connection->loop, UV_RUN_NOWAIT);
 }
 
+/* Adds the erasures of the family that an export names to the guard, unless the collection gets
+ * them anyway. It reads the first record, because the name precedes that. */
+static void consider_origin(struct import *im)
+{
+    struct guard *guard = im->options->guard;
+    struct kho_cluster_info info = {0};
+    if (guard == NULL || im->options->splitter.format != &format_records || !read_next_record(im))
+        return;
+
+    /* A distrust may have given the family other ids since the export (R14.15). */
+    uint64_t origin = im->source.reader.splitter.dataset;
+    (void)kho_cluster(guard->connection->client, &info);
+    for (size_t i = 0; origin != 0 && i < info.collection_count; i++)
+        origin = family_follow(origin, info.collections[i].dataset);
+    if (origin == 0 || family_same(origin, ledger_dataset_of(guard->connection, guard->collection)))
+        return;
+
+    struct ops_error failure;
+    const int rc = ledger_load(&guard->view.found, guard->connection, origin, &failure);
+    im->accepted = ledger_view_newest(&guard->view);
+    if (rc == 0 || (rc == KHO_EDENIED && im->options->reinstate))
+        return;
+
+    ops_detail(&failure, "nothing was imported, because erased records could return%s",
+               rc == KHO_EDENIED ? "; ask an admin for the right 'list' on the exported collection"
+                                 : "");
+    fail_import(im, &failure);
+    im->stopping = true;
+    im->have_record = false;
+}
+
 static struct import *import_create(const struct import_options *options,
                                     struct import_result *ret_result, struct ops_error *error)
 {
@@ -987,6 +1019,8 @@ int import_run(struct connection *connection, const struct import_options *optio
     im->connection = connection;
     im->plan = options->plan ? ret_result : NULL;
     bool usable = !im->source.can_rewind || look_ahead(im);
+    if (error->status == 0 && usable)
+        consider_origin(im);
 
     if (error->status == 0 && usable && options->create) {
         int rc = connection_create_collection(connection, options->collection);
@@ -1006,7 +1040,9 @@ int import_dry_run(const struct import_options *options, struct import_result *r
     struct import *im = import_create(options, ret_result, error);
     double begun = seconds_now();
 
-    while (read_next_record(im)) {
+    consider_origin(im);
+    while (im->have_record || read_next_record(im)) {
+        im->have_record = false;
         struct key_set_entry *entry =
             key_set_insert(&im->key_set, im->record.key, im->record.key_len);
 

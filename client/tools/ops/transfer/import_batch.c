@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include <internal/base/aged_version.h>
 #include <internal/base/hash.h>
 
 #include "client/tools/ops/base/memory.h"
@@ -55,11 +56,13 @@ void batch_add(struct batch *batch, const struct format_record *record, uint64_t
     *slot = (struct slot){.key_len = record->key_len,
                           .value_len = record->value_len,
                           .expires_s = record->expires_s,
+                          .born_s = record->born_s,
                           .line = record->line,
                           .state = SLOT_WAITING};
     slot->key = append_bytes(batch, record->key, record->key_len);
     slot->value = append_bytes(batch, record->value, record->value_len);
     batch->last = number;
+    batch->aged |= record->born_s != 0;
 }
 
 bool batch_full(const struct batch *batch)
@@ -126,8 +129,15 @@ size_t batch_collect_waiting(struct batch *batch)
 
         /* A retry with a token needs no condition, because it only completes the earlier write or
          * finds its verdict (R8). */
-        if (batch->guarded && batch->checked && batch_writes(batch) && !slot->has_token)
+        if (!batch_writes(batch) || slot->has_token)
+            continue;
+        if (batch->guarded && batch->checked) {
             guard_condition(&slot->guarded, item);
+        } else if (batch->aged && batch->step == BATCH_PUT) {
+            item->condition = slot->found.counter != 0 ? KHO_IF_VERSION : KHO_IF_ABSENT;
+            item->version = slot->found;
+        }
+        aged_item_set(item, (struct kho_version){slot->born_s * 1000ull << AGED_CODE_BITS, 0});
     }
     return batch->item_count;
 }
@@ -201,9 +211,10 @@ void batch_apply_read_results(struct batch *batch, const struct kho_result *resu
 
         /* The record waits for the put, unless the checks below skip it, refuse it or need a
          * get. */
-        slot->state = replaceable && batch->guarded ? SLOT_UNREADABLE : SLOT_WAITING;
+        slot->state = replaceable && batch_is_conditional(batch) ? SLOT_UNREADABLE : SLOT_WAITING;
         batch->found_keys |= status == 0;
         slot->found_bytes = status == 0 ? BATCH_RECORD_OVERHEAD_BYTES + results[i].value_len : 0;
+        slot->found = status == 0 ? results[i].version : (struct kho_version){0};
         guard_observe(&slot->guarded, &results[i]);
 
         bool is_own = status == 0 && fingerprint_of(results[i].hash) == slot->own;
@@ -256,9 +267,9 @@ void batch_apply_put_results(struct batch *batch, const struct kho_result *resul
         /* Later writes hide the outcome. A repetition would undo them, even a deletion. */
         retry &= slot->status != KHO_EUNDECIDABLE;
 
-        /* In a guarded batch, a changed key is looked up again. If that keeps happening, it must
-         * not be reported as KHO_ECHANGED, which stops the import. */
-        bool conflict = batch->guarded && slot->status == KHO_ECHANGED;
+        /* In a conditional batch, a changed key is looked up again. If that keeps happening, it
+         * must not be reported as KHO_ECHANGED, which stops the import. */
+        bool conflict = batch_is_conditional(batch) && slot->status == KHO_ECHANGED;
         if (conflict)
             slot->status = -EBUSY;
 
@@ -272,7 +283,7 @@ void batch_apply_put_results(struct batch *batch, const struct kho_result *resul
     }
 
     /* A conditional put that has failed needs a new stat. The writes in doubt are settled first. */
-    bool conditional = batch->step == BATCH_CREATE || batch->guarded;
+    bool conditional = batch->step == BATCH_CREATE || batch_is_conditional(batch);
     batch->resolving = conditional && resolving;
     if (conditional && !resolving)
         batch->step = BATCH_STAT;

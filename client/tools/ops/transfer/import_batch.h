@@ -6,7 +6,8 @@
  * trip. Only the records that it has not stored take the other steps.
  *
  * A *guarded* batch takes the steps of guard.h. It deletes a record that is unreadable, because its
- * put needs a version to depend on. */
+ * put needs a version to depend on. Only a conditional put can keep a record's age, so an *aged*
+ * batch takes the same steps, even if it asks no guard. */
 #ifndef KHO_CLIENT_TOOLS_OPS_TRANSFER_IMPORT_BATCH_H
 #define KHO_CLIENT_TOOLS_OPS_TRANSFER_IMPORT_BATCH_H
 
@@ -42,7 +43,7 @@ enum slot_state {
 struct slot {
     size_t key, key_len; /* `key` and `value` are offsets into the batch's bytes */
     size_t value, value_len;
-    uint32_t expires_s;
+    uint32_t expires_s, born_s;
     uint64_t line;
     enum slot_state state;
     int status;
@@ -55,8 +56,9 @@ struct slot {
     struct kho_version own_version; /* zero unless the latest look-up has found that value */
     bool repeats;                   /* input that is read only once has had the key before */
     bool differs;                   /* it was skipped, although the collection has another value */
-    bool has_earlier_row; /* that other value is the one of a slot in the chain `earlier` */
-    size_t found_bytes;   /* what the key's existing record counts towards a quota, or 0 */
+    bool has_earlier_row;     /* that other value is the one of a slot in the chain `earlier` */
+    size_t found_bytes;       /* what the key's existing record counts towards a quota, or 0 */
+    struct kho_version found; /* of that record, or zero */
     struct guard_key guarded;
     bool erased;   /* it gets only a stat */
     bool survives; /* it is erased, but the stat has found its value */
@@ -80,6 +82,7 @@ struct batch {
     unsigned tries;
     bool resolving;  /* the writes in doubt are settled first, and a stat follows */
     bool guarded;    /* see above */
+    bool aged;       /* a slot has a `born_s` */
     bool store_all;  /* equal records are written too */
     bool if_absent;  /* a key that has any record is skipped */
     bool checked;    /* the guard has admitted its keys since the latest stat */
@@ -115,6 +118,12 @@ uint64_t batch_own_after(const struct batch *batch, const struct slot *slot);
 static inline bool batch_writes(const struct batch *batch)
 {
     return batch->step == BATCH_CREATE || batch->step == BATCH_PUT;
+}
+
+/* Returns true if each put requires the version that its look-up has found. */
+static inline bool batch_is_conditional(const struct batch *batch)
+{
+    return batch->guarded || batch->aged;
 }
 
 /* Returns true if the slot has no outcome yet. */

@@ -59,7 +59,7 @@ static void expect_damage(const char *file, size_t len, const char *before, cons
     }
 }
 
-/* A header with both optional fields is read back, and its hash covers them. */
+/* A header with all optional fields is read back, and its hash covers them. */
 static void test_records_after_erasure(void **state)
 {
     (void)state;
@@ -68,11 +68,12 @@ static void test_records_after_erasure(void **state)
                                          .key_len = 1,
                                          .value = (const uint8_t *)"",
                                          .expires_s = UINT32_MAX,
+                                         .born_s = UINT32_MAX,
                                          .after_erasure = {INT64_MAX, UINT32_MAX}};
     char file[FORMAT_PREFIX_MAX];
     size_t header_len = format_records.write_prefix(&record, (uint8_t *)file) - 1;
     size_t len = header_len + 1 + (size_t)sprintf(file + header_len + 1, "\nend 1\n");
-    assert_non_null(strstr(file, "1 0 4294967295 after 7fffffffffffffffffffffff "));
+    assert_non_null(strstr(file, "1 0 4294967295 born 4294967295 after 7fffffffffffffffffffffff "));
     expect_with(&options, file, len, "k@1=|");
 
     for (size_t bit = 0; bit < 8 * header_len; bit++) {
@@ -80,6 +81,29 @@ static void test_records_after_erasure(void **state)
         expect_damage(file, len, "", "!f:1: ");
         file[bit / 8] = (char)(file[bit / 8] ^ 1 << bit % 8);
     }
+}
+
+/* The first line of format 2 is read, and none of its bits can change unnoticed. */
+static void test_records_first_line(void **state)
+{
+    (void)state;
+    const struct splitter_options options = {.format = &format_records, .source = "f"};
+    char file[FORMAT_PREFIX_MAX];
+    const size_t first_len = format_records_first_line(0x0123456789abcdef, (uint8_t *)file);
+    assert_memory_equal(file, "kho records 2 0123456789abcdef ", 31);
+    memcpy(file + first_len, whole_records + THIRD_RECORD, WHOLE_RECORDS - THIRD_RECORD);
+    const size_t len = first_len + WHOLE_RECORDS - THIRD_RECORD;
+    file[len - 2] = '1';
+    expect_with(&options, file, len, "key@2=value|");
+
+    for (size_t bit = 0; bit < 8 * first_len; bit++) {
+        if (file[bit / 8] == '2' && bit / 8 == strlen("kho records "))
+            continue; /* a higher number is refused as a later format */
+        file[bit / 8] = (char)(file[bit / 8] ^ 1 << bit % 8);
+        expect_damage(file, len, "", "!f:1: ");
+        file[bit / 8] = (char)(file[bit / 8] ^ 1 << bit % 8);
+    }
+    expect_damage(file, first_len, "", "!f:2: the file ends ");
 }
 
 /* Every flipped bit and every truncation of a "records" file is detected. */
@@ -219,9 +243,13 @@ static void test_largest_records(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_records),         cmocka_unit_test(test_records_after_erasure),
-        cmocka_unit_test(test_records_damage),  cmocka_unit_test(test_records_expiry),
-        cmocka_unit_test(test_records_headers), cmocka_unit_test(test_largest_records),
+        cmocka_unit_test(test_records),
+        cmocka_unit_test(test_records_after_erasure),
+        cmocka_unit_test(test_records_damage),
+        cmocka_unit_test(test_records_expiry),
+        cmocka_unit_test(test_records_headers),
+        cmocka_unit_test(test_largest_records),
+        cmocka_unit_test(test_records_first_line),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
