@@ -87,7 +87,7 @@ static void print_options(void)
          "  0  success                   5  data is damaged, or replicas differ\n"
          "  1  no such record or grant   6  any other failure\n"
          "  2  usage error               7  no such collection or node\n"
-         "  3  unavailable               8  degraded, or a node missed the change\n"
+         "  3  unavailable               8  incomplete or degraded; read the warning\n"
          "  4  a write is in doubt       9  the condition of a write is false\n"
          "                              10  access is denied, or a certificate is refused\n"
          "                              11  a receipt is still open\n");

@@ -12,7 +12,7 @@ enum exit_code {
     EXIT_DAMAGE = 5,
     EXIT_OTHER = 6,     /* any other failure, such as a file error or a full disk */
     EXIT_NO_TARGET = 7, /* no such collection, node or local cluster */
-    EXIT_DEGRADED = 8,  /* the cluster serves all records, but a node has a problem */
+    EXIT_DEGRADED = 8,  /* a part of the work needs attention, or a node has a problem */
     EXIT_CHANGED = 9,   /* the condition of a write is false */
     EXIT_DENIED = 10,   /* access was denied, or a certificate was refused */
     EXIT_OPEN = 11      /* the receipt of an erasure is still open */

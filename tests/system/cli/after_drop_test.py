@@ -80,7 +80,7 @@ def test_the_backup_job_saves_the_last_erasures_of_a_dropped_collection(new, nam
     wait_for("the ledger's next point", lambda: glob.glob(path(DIR, "kho.erased.*.000002.incremental")))
     job.stop()
     spare = new()
-    spare.restore("people")
+    spare.restore("people", expect=8)  # The drop has removed its grants.
     assert values(spare, "people", keys) == ["", "", "", "real"]
 
     say("the right is only the job's, and ends when the collection is in use again")

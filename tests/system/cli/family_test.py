@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from copies import collections, promote
+from copies import collections, fenced, promote
 from harness import KHO, PROBE, path, run, say
 from identity_test import back_up, copy_of, fill, ledgers, mirror, refusal, values
 from restore_test import DIR, KEY, ca, new  # noqa: F401 (fixtures)
@@ -371,7 +371,8 @@ def test_a_restore_stops_for_a_namesake_that_has_points_of_its_own(main, new):
     other = new()
     other.kho("policy", "apply", "-", "--yes", stdin=main.kho("policy", "export").out)
     fill(other, "cases", "early")
-    back_up(other, "--accept-new")
+    with fenced(main):
+        back_up(other, "--accept-new")
 
     assert "erased key, stored again: p1" in refusal(other, "cases", "--point", "1", "--take-over", "--same-people")
     other.restore("cases", "--point", "1", "--take-over", "--same-people", "--erase-again")
@@ -792,7 +793,7 @@ def test_the_restore_of_a_cluster_omits_no_collection_of_the_backup_silently(mai
 
     say("another site gets the collection, without the grant that it has withdrawn")
     spare.kho("collection", "drop", "cases", "--yes")
-    assert spare.restore() == {"cases": "copy", "cars": "exists"}
+    assert spare.restore(expect=8) == {"cases": "copy", "cars": "exists"}
     assert values(spare, "cases") == BOTH
     assert (spare.reads("cases", "p1"), spare.reads("cases", "p1", "service/dpo")) == (0, DENIED)
 

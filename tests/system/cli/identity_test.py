@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from copies import collections, promote
+from copies import collections, fenced, promote
 from harness import KHO, moment, run, say
 from preloading import clock_ahead
 from restore_test import DIR, KEY, ca, new, points  # noqa: F401 (fixtures)
@@ -33,8 +33,8 @@ def ledgers(cluster):
     return [row["name"] for row in listed if row["name"].startswith("kho.erased.")]
 
 
-def back_up(cluster, *words):
-    cluster.kho("backup", "create", DIR, *words, *KEY)
+def back_up(cluster, *words, **options):
+    cluster.kho("backup", "create", DIR, *words, *KEY, **options)
 
 
 def prune(cluster):
@@ -154,7 +154,8 @@ def test_a_collection_that_a_failover_has_lost_gets_no_erasures_of_a_namesake_by
     mirror(source, target, "cars")
     promote(target, source, "--accept-grants", "--yes", expect=8)
     fill(target, "cases", "new", keys)
-    back_up(target, "--accept-new")
+    with fenced(source):
+        back_up(target, "--accept-new")
     joining = "cases", "--point", "1", "--take-over", "--same-people"
     assert "erased key, stored again: p1" in refusal(target, *joining)
     target.kho("restore", DIR, *joining, "--plan", "--reinstate", *KEY)
@@ -262,14 +263,14 @@ def test_a_time_between_a_take_over_or_a_rename_and_the_next_point_is_refused(ne
     back_up(cluster)
     before = moment()
     fill(cluster, "people", "damaged", ["p1"])
-    cluster.restore("people", "--at", before, "--take-over", expect=8)  # The damage is undated.
+    cluster.restore("people", "--at", before, "--take-over")
     after = moment()
     assert "restore 'people --point 3'" in refusal(cluster, "people", "--at", after, "--take-over")
     back_up(cluster)
     for words in ("people", "--take-over"), ("people", "p1"), ("people", "--as", "look"):
         text = refusal(cluster, *words, "--at", after)
         assert "restore 'people --point 3'" in text and "restore 'people --point 4'" in text
-    cluster.restore("people", "--at", before, "--as", "look", expect=8)
+    cluster.restore("people", "--at", before, "--as", "look")
     assert values(cluster, "look") == ["good", "good"]
 
     say("the refusal of a whole cluster leads to a restore that works")

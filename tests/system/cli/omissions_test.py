@@ -3,7 +3,7 @@
 import os
 from types import SimpleNamespace
 
-from copies import collections, confined, delete, forge_entry, load, promote, records
+from copies import collections, confined, delete, fenced, forge_entry, load, promote, records
 from harness import AGENT, Program, moment, path, say, wait_for
 from identity_test import mirror
 from raw_objects import connect
@@ -49,12 +49,46 @@ def test_a_collection_without_a_backup_since_it_moved_or_replaced_another(old, n
     assert "unmirrored has no complete copy" in promote(spare, old, "--accept-grants", "--yes", expect=8).text
     assert collections(spare)["people"]["state"] == "live"
     spare.create("other")
-    spare.back_up("other", "--accept-new")
+    with fenced(old):
+        spare.back_up("other", "--accept-new")
     assert "no backup since it moved" in new().kho("restore", DIR, *KEY, "--yes", expect=8).text
 
     old.restore("people", "--take-over")
     assert "no backup since it replaced" in old.kho("restore", DIR, "people", "--as", "copy", *KEY, expect=8).text
     old.restore("people", "--as", "chosen", "--point", "1")
+
+
+def test_the_grants_that_a_restore_leaves_out_are_named(old):
+    old.back_up()
+    old.kho("grant", "rm", "tax", "people")
+    old.restore("people", "--take-over")
+    old.restore("people", "--as", "trial", "--point", "1")
+    old.grant("tax", "people", "read")
+    old.back_up("people")
+
+    say("only the trash keeps the grants of a dropped collection")
+    old.kho("collection", "drop", "people", "--yes")
+    old.restore("people", "--point", "1")
+    assert old.reads("people") == 0
+    old.kho("collection", "drop", "people", "--permanent", "--yes")
+    old.kho("trash", "empty", "--yes")
+    for options in ("--plan",), ("--yes",):
+        text = " ".join(old.kho("restore", DIR, "people", *KEY, *options, expect=8).text.split())
+        assert "people does not get the saved grant to tax for 'work'" in text
+    assert (old.reads("people"), len(records(old, "people"))) == (10, 10)
+
+
+def test_records_whose_erasure_only_another_cluster_has_distrusted(old, new):
+    old.back_up()
+    erase(old, "k/1")
+    old.back_up()
+    other = new()
+    other.restore()
+    old.restore("people", "--take-over", "--distrust-erasures-after", "1")
+    old.back_up()
+    text = other.kho("restore", DIR, "people", "--as", "copy", *KEY, "--yes", expect=8).text
+    assert "erasures of copy that this cluster still applies" in " ".join(text.split())
+    assert "k/1" in records(old, "people").keys() - records(other, "copy").keys()
 
 
 def test_deletions_that_no_point_has(old):

@@ -1,5 +1,6 @@
 """A value that is newer than an erasure counts as a new registration only with proof, and then always (R14.17, R14.19)."""
 
+from copies import fenced
 from harness import moment, say
 from identity_test import back_up, fill, mirror, refusal, values
 from restore_test import ca, new  # noqa: F401 (fixtures)
@@ -21,7 +22,8 @@ def test_an_entry_does_not_cover_a_put_that_begins_after_its_erasure(new):
     spare.restore("cases", "--point", "1")
     fill(spare, "cases", "again", ["p1"])
     moment()
-    back_up(spare)
+    with fenced(main):
+        back_up(spare)
     spare.restore("cases", "--as", "trial")
     assert values(spare, "trial") == ["again", "real"]
 
@@ -41,7 +43,7 @@ def test_a_write_after_a_lost_erasure_returns_only_with_consent(new):
     assert values(main, "cases") == ["", "real"]
 
     say("a restore")
-    back_up(spare)
+    back_up(spare, expect=8)  # It lacks the erasure.
     rebuilt = new()
     assert "erased key: p1" in refusal(rebuilt, "cases")
     rebuilt.restore("cases", "--reinstate")

@@ -17,7 +17,7 @@ import time
 import pytest
 
 from certs import CA
-from copies import check_equal, collections, load, promote, records, refused
+from copies import check_equal, collections, fenced, load, promote, records, refused
 from guide import Site, blocks
 from harness import AGENT, BIN, KHO, PROBE, STATUS, Program, moment, path, run, say, wait_for
 from passing_time import DAY, Clock, Job
@@ -127,8 +127,7 @@ def test_the_guides_restore_records_a_collection_and_a_lost_cluster(clusters):
         commands, = blocks(page, heading)
         assert len(commands.splitlines()) <= 5
         with agreeing() as answer:
-            return site.follow(answer + commands.replace("/srv/backup", DIR).replace("14:05", "'%s'" % mistake),
-                               expect=8 if "--at" in commands else 0).text  # The mistake is undated.
+            return site.follow(answer + commands.replace("/srv/backup", DIR).replace("14:05", "'%s'" % mistake)).text
 
     def read(key):
         return site.kho("get", "people", key, certs="pki/service/tax").out
@@ -218,7 +217,7 @@ def test_old_point_gets_the_newest_policy_and_all_erasures(old, new):
         os.remove(file)
     target.kho("grant", "rm", "tax", "people")
     policy = target.policy()
-    target.restore("people", "--point", "1", "--take-over")
+    target.restore("people", "--point", "1", "--take-over", expect=8)  # It leaves out the saved grant.
     check_equal(records(target, "people"), expected, "the erased record is still left out")
     assert target.restore() == {"people": "exists"}
     assert target.policy() == policy and target.reads("people") == 10
@@ -281,13 +280,14 @@ def test_collection_that_a_later_cluster_dropped_before_its_first_backup_stays_d
     second = new()
     second.restore()
     second.kho("collection", "drop", "drafts", "--yes")
-    second.back_up()
+    with fenced(old):
+        second.back_up()
     second.kho("trash", "empty", "drafts", "--yes")
     second.back_up()
 
     third = new()
     assert third.restore() == {"people": "copy", "drafts": "dropped"}
-    third.restore("drafts")
+    third.restore("drafts", expect=8)
     assert len(records(third, "drafts")) == 10 and third.reads("drafts") == 10, "its grants were dropped"
 
 
@@ -314,7 +314,8 @@ def test_killed_restore_resumes_and_nothing_expires_or_is_backed_up_meanwhile(ol
     for name in "people", "second":
         check_equal(records(target, name), records(old, name), name + " is complete")
     assert target.policy() == old.policy()
-    target.back_up()
+    with fenced(old):
+        target.back_up()
 
 
 def interrupt(cluster, words, journal, how=signal.SIGKILL):
@@ -487,8 +488,7 @@ def test_one_citizens_recovery_costs_no_read_per_earlier_erasure(old, kind):
         since = moment()
         old.kho("del", "citizens", "7/name")
         before = reads()
-        old.kho(*words, since, *(("--until", moment()) if "undo" in words else ()), *KEY, "--yes",
-                expect=8 if "--at" in words else 0)  # The deletion is undated.
+        old.kho(*words, since, *(("--until", moment()) if "undo" in words else ()), *KEY, "--yes")
         spent = reads() - before
         assert old.kho("get", "citizens", "7/name").out == b"An"
         old.kho("backup", "create", DIR, *KEY)
@@ -546,10 +546,12 @@ def test_new_cluster_and_new_collection_do_not_become_the_latest_backup(old, new
     assert target.restore(expect=8) == {"people": "taken"}
     target.restore("people", "--take-over", "--same-people")
     check_equal(records(target, "people"), expected, "the records are back")
-    target.back_up()
+    with fenced(old):
+        target.back_up()
 
     old.kho("collection", "drop", "people", "--yes")
     old.create("people", count=1)
+    target.kho("cluster", "fence", "--yes")
     refused(old.back_up(expect=6), "EFOREIGN", "people", "created anew")
     report = json.loads(old.kho("get", "kho.health", "backup/people").out)
     assert (report["point"], report["code"]) == (1, "EFOREIGN"), "the report keeps the last point"
@@ -568,7 +570,8 @@ def test_backups_continue_after_a_failover_and_keep_what_was_not_mirrored(old, n
     promote(spare, old, "people", "--accept-grants", "--yes")
     spare.kho("put", "people", "later", "value")
     spare.kho("grant", "rm", "tax", "people")
-    assert [point["point"] for point in spare.back_up().json()["points"]] == [2]
+    with fenced(old):
+        assert [point["point"] for point in spare.back_up().json()["points"]] == [2]
 
     target = new()
     assert target.restore() == {"people": "copy", "logs": "copy"}
@@ -585,7 +588,8 @@ def test_site_that_returns_after_a_failover_does_not_become_the_latest_backup(ol
     spare = new()
     mirror(old, spare)
     promote(spare, old, "--accept-grants", "--yes")
-    spare.back_up()
+    with fenced(old):
+        spare.back_up()
     saved = points()
     old.grant("police", "people", "read")
     refused(old.back_up(expect=6), "EFOREIGN", "people", "another cluster", "--accept-new")
@@ -596,7 +600,8 @@ def test_site_that_returns_after_a_failover_does_not_become_the_latest_backup(ol
 
     say("after failing back, the roles are exchanged")
     promote(old, spare, "--yes")
-    assert [point["point"] for point in old.back_up().json()["points"]] == [3]
+    with fenced(spare):
+        assert [point["point"] for point in old.back_up().json()["points"]] == [3]
     refused(spare.back_up(expect=6), "EFOREIGN", "people", "another cluster")
 
 
@@ -817,7 +822,7 @@ def test_policy_that_was_forged_with_a_revoked_key_is_ignored(old, new):
     forger = new()
     for command in (("collection", "create", "people"), ("auditor", "add", "thief"),
                     ("grant", "add", "thief", "people", "list", "--purpose", "theft", "--until", "1y"),
-                    ("backup", "create", DIR, *KEY, "--accept-new")):
+                    ("backup", "create", DIR, *KEY, "--accept-new")):  # The revoked key cannot ask the owner.
         forger.kho(*command, who="admin/minh")
 
     target = new()
@@ -854,7 +859,8 @@ def test_plan_names_the_signer_of_an_earlier_clusters_policy(old, new):
     old.back_up()
     later = new()
     later.create("orders")
-    later.back_up("--accept-new")
+    with fenced(old):
+        later.back_up("--accept-new")
     text = new().kho("restore", DIR, *KEY, "--plan").text
     assert "thief" in text and "The admin minh signed" in text and "The admin lan signed" in text
 
@@ -1151,7 +1157,8 @@ def test_pruning_keeps_what_exists_nowhere_else(old, new):
     say("a cluster that lacks the revocation and the erasure does not replace them")
     other = new()
     other.create("people")
-    other.back_up("--accept-new")
+    with fenced(old):
+        other.back_up("--accept-new")
     assert prune(**later) == set()
     other.restore("people", "--point", "3", "--take-over", "--same-people", "--reinstate")
     other.back_up()
@@ -1177,7 +1184,8 @@ def test_pruning_removes_what_has_long_been_dropped_or_released(old, new):
     target = new()
     for name in "people", "drafts", "notes":
         target.restore(name)
-    target.kho("backup", "create", DIR, *KEY)
+    with fenced(old):
+        target.kho("backup", "create", DIR, *KEY)
     target.kho("hold", "release", "case", "--yes")
     target.kho("collection", "drop", "drafts", "--yes")
     target.kho("trash", "empty", "--yes")

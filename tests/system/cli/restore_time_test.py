@@ -16,7 +16,6 @@ from passing_time import HOUR, Clock
 from preloading import clock_ahead
 from restore_test import DIR, KEY, ca, erase, holds, new, old, points  # noqa: F401 (fixtures)
 
-UNDATED = 8  # The damage follows the time within 10 s.
 COUNTER_TIME_BITS = 20  # The rest of a version's counter is its date in milliseconds.
 
 
@@ -48,13 +47,13 @@ def test_each_form_takes_the_earlier_states_from_a_later_point(old, new):
     assert (actions["people"], actions["younger"]) == ("copy", "missing")
     check_equal(records(target, "people"), expected, "the cluster is restored, with the newest ledger")
     assert [set(records(target, hold)) for hold in holds(target)] == [{"k/21"}], "a later hold is whole"
-    old.restore("people", "--at", at, "--as", "copy", expect=UNDATED)
+    old.restore("people", "--at", at, "--as", "copy")
     check_equal(records(old, "copy"), expected, "the copy has the states of that time")
-    assert old.restore("people", *("k/%d" % n for n in (1, 2, 3, 4, 5, 20, 21)), "--at", at, expect=UNDATED) == {
+    assert old.restore("people", *("k/%d" % n for n in (1, 2, 3, 4, 5, 20, 21)), "--at", at, expect=1) == {
         "k/1": "overwrite", "k/2": "erased", "k/3": "absent", "k/4": "overwrite", "k/5": "add", "k/20": "same",
         "k/21": "absent"}
     assert b"good" in old.kho("get", "people", "k/1").out
-    old.restore("people", "--at", at, "--take-over", expect=UNDATED)
+    old.restore("people", "--at", at, "--take-over")
     check_equal(records(old, "people"), expected, "the collection is replaced")
 
 
@@ -110,7 +109,7 @@ def test_the_writes_between_the_last_point_and_the_time_survive(old, form):
     assert records(old, "people") == damaged
     os.rmdir(path(DIR, "lock"))
 
-    assert "warning" not in old.kho(*words, *form, expect=UNDATED).text
+    assert "warning" not in old.kho(*words, *form).text
     check_equal(records(old, "people", versions=False), expected, "the collection is as it was at that time")
 
 
@@ -157,7 +156,7 @@ def test_later_full_point_and_rename_hide_no_state_even_with_a_slow_clock(old, n
     old.kho("collection", "rename", "people", "citizens")
     old.back_up()
     target = new()
-    assert target.restore("--at", at, expect=UNDATED) == {"citizens": "copy"}
+    assert target.restore("--at", at, expect=8) == {"citizens": "copy"}  # It cannot ask the nodes about restarts.
     check_equal(records(target, "citizens"), expected, "both chains of the old name contribute")
 
 
@@ -174,8 +173,8 @@ def test_objects_keep_their_chunks(old):
         old.kho("put", "scans", name, "-", stdin=os.urandom(50000))
     old.kho("del", "scans", "deleted")
     old.back_up()
-    old.restore("scans", "--at", at, "--as", "copy", expect=UNDATED)
-    old.restore("scans", *good, "--at", at, expect=UNDATED)
+    old.restore("scans", "--at", at, "--as", "copy")
+    old.restore("scans", *good, "--at", at)
     for collection in "copy", "scans":
         assert {name: old.kho("get", collection, name).out for name in good} == good
     old.kho("get", "copy", "junk", expect=1)
@@ -190,7 +189,7 @@ def test_interrupted_copy_is_not_continued_for_another_time(old):
     wait_for("the journal", lambda: "restore/" in old.kho("ls", "kho.health").text, 60)
     restore.process.kill()
     restore.wait(expect=None)
-    old.restore("people", "--as", "copy", "--at", at, expect=UNDATED)
+    old.restore("people", "--as", "copy", "--at", at)
     check_equal(records(old, "copy"), expected, "the later states are gone")
 
 

@@ -3,7 +3,7 @@ grant that either site has withdrawn. Each mutation of these rules (tests/mutati
 
 import pytest
 
-from copies import collections, promote
+from copies import collections, fenced, promote
 from harness import BIN, run
 from identity_test import back_up, fill, mirror, values
 from restore_test import DIR, KEY, ca, holds, new  # noqa: F401 (fixtures)
@@ -57,7 +57,7 @@ def sites(new, ca):
 def test_a_dropped_collection_returns_with_the_rules_of_both_sites(sites, words):
     _, spare = sites
     drop(spare)
-    assert spare.restore(*words)["cases"] == "copy"
+    assert spare.restore(*words, expect=8)["cases"] == "copy"  # It leaves out the grant to the court.
     assert (readers(spare), cases(spare), retention(spare)) == (["tax"], ["appeal"], TEN_YEARS)
     assert values(spare, "cases") == ["real", "real"]
 
@@ -68,7 +68,8 @@ def test_a_dropped_collection_returns_with_the_rules_of_both_sites(sites, words)
 def test_a_mutated_restore_keeps_outdated_rules(sites, mutation, observe, wrong):
     _, spare = sites
     drop(spare)
-    run(BIN + "/kho-mutated", *spare.words("restore", DIR, "cases", *KEY, "--yes"), environment={"KHO_MUTATION": mutation})
+    run(BIN + "/kho-mutated", *spare.words("restore", DIR, "cases", *KEY, "--yes"), environment={"KHO_MUTATION": mutation},
+        expect=8)
     assert observe(spare) == wrong
 
 
@@ -85,7 +86,7 @@ def test_no_grant_returns_from_the_trash_if_the_sites_have_none_in_common(sites)
 @pytest.mark.parametrize("words", ((), ("cases", "--take-over")), ids=("cluster", "collection"))
 def test_a_collection_in_use_gets_the_holds_that_it_has_missed(sites, words):
     _, spare = sites
-    spare.restore(*words)
+    spare.restore(*words, expect=8 if words else 0)
     assert (readers(spare), cases(spare)) == (["tax", "police"], ["appeal"])
     assert "case 'appeal'" in " ".join(spare.kho("erase", "cases", "p1", "--receipt", "receipts", expect=6).text.split())
 
@@ -95,7 +96,7 @@ def test_a_released_hold_does_not_return_with_records_that_were_erased_since(sit
     _, spare = sites
     spare.kho("erase", "cases", "p2", "--receipt", "receipts")
     spare.kho("trash", "empty", "--yes")
-    assert [name.split(".")[2] for name in spare.restore(*words) if ".hold." in name] == ["appeal"]
+    assert [name.split(".")[2] for name in spare.restore(*words, expect=8 if words else 0) if ".hold." in name] == ["appeal"]
     assert (cases(spare), values(spare, "cases")) == (["appeal"], ["real", ""])
 
 
@@ -114,18 +115,20 @@ def test_a_collection_that_was_dropped_and_created_again_does_not_count_as_resto
     site.kho("collection", "create", "cases")
     assert site.restore(expect=8)["cases"] == "taken"
 
-    site.restore("cases", "--take-over", expect=8 if site is sites[0] else 0)  # The latest point is of a replaced collection.
+    site.restore("cases", "--take-over", expect=8)  # The latest point is of a replaced collection, or has other grants.
     assert (site.restore()["cases"], values(site, "cases")) == ("exists", ["real", "real"])
 
 
 def test_a_withdrawn_grant_does_not_return_once_the_trash_has_lost_the_collection(sites):
     main, spare = sites
-    back_up(spare)
+    with fenced(main):
+        back_up(spare)
     drop(spare, "--permanent")
     main.grant("tax", "cars", "read")
-    back_up(main, "--accept-new")
+    with fenced(spare):
+        back_up(main, "--accept-new")
 
-    assert "cases gets no grants" in spare.kho("restore", DIR, "cases", *KEY, "--yes", expect=8).text
+    assert "does not get the saved grant to tax" in spare.kho("restore", DIR, "cases", *KEY, "--yes", expect=8).text
     assert (readers(spare), retention(spare), values(spare, "cases")) == ([], TEN_YEARS, ["real", "real"])
 
 
@@ -154,11 +157,12 @@ def test_a_nightly_restore_gets_its_grants_but_no_hold_that_the_site_has_release
 def test_the_collection_that_a_failback_has_replaced_does_not_decide_the_settings(sites):
     main, spare = sites
     spare.kho("collection", "set", "cases", "--retention", "20y", "--yes")
-    back_up(spare)
+    with fenced(main):
+        back_up(spare)
     main.kho("cluster", "fence", "--yes")
     mirror(spare, main, "--take-over")
     promote(main, spare, "--yes")
     drop(main, "--permanent")
 
-    main.restore("cases")
+    main.restore("cases", expect=8)
     assert retention(main) == 2 * TEN_YEARS

@@ -1,5 +1,6 @@
 """Helpers for the tests of backup and mirror: they change a collection, and compare its copies."""
 
+import contextlib
 import glob
 import hashlib
 import json
@@ -73,6 +74,14 @@ def confined(source, key=None):
     key = key or issue("admin", "mirror")
     source.kho("cert", "revoke", key)
     return "--to-certs", key
+
+
+@contextlib.contextmanager
+def fenced(cluster, *names):
+    """Takes the collections out of service meanwhile, so that another cluster may get the directory of the backups."""
+    cluster.kho("cluster", "fence", *names, "--yes")
+    yield
+    cluster.kho("cluster", "unfence", *names, "--yes")
 
 
 def promote(target, source, *words, **options):

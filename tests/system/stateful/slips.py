@@ -259,7 +259,11 @@ class Slips:
 
     def back_up(self):
         code = self.advised("backup", "create", "backups", *self.key)
-        if code == 0:
+        if code in REFUSALS and "kho cluster fence" in self.advice and self.spare:
+            self.run("cluster", "fence", "--yes", cluster=self.spare)
+            code = self.advised("backup", "create", "backups", *self.key)
+            self.run("cluster", "unfence", "--yes", cluster=self.spare)
+        if code in (0, PARTIAL):
             self.tell(self.main, "backups")
             self.saved_holds["backups"], self.saver = self.holds(self.main), self.main
         for name, last in last_points().items():

@@ -30,7 +30,8 @@ RESTORING_KINDS = "restore", "take_over", "copy", "distrust", "restore_cluster" 
 REWRITING_KINDS = "restore_keys", "undo", "replace", "import_file"  # These store old values as new records.
 # The model does not predict these gaps of a restore or a promotion, but each must cause the exit code 8.
 GAPS = re.compile(r"undated key|are not restored, unless|still has \d+ of the erased|"
-                  r"options do not apply|not copied completely|has had no backup since|no point of \S+ has the deletions")
+                  r"options do not apply|not copied completely|has had no backup since|no point of \S+ has the deletions|"
+                  r"does not get the saved grant|that this cluster lacks|that this cluster still applies")
 FORGERY_GAP = re.compile(r"the ledger (keeps \d+|has kept live) record")  # The same holds for this, after a forgery.
 
 
@@ -55,6 +56,7 @@ class World:
         self.times_ms = {}  # for the numbers of steps, a time just before them
         self.restarts, self.settled_at = 0, 0  # a count of steps, and when no version is ahead any more
         self.main, self.spare = Cluster(clusters, authority, "first-", size), None
+        self.backup_owner = None  # the cluster that has written the latest backup
 
         grant = "grant = %s purpose=%s rights=%s until=" + UNTIL + "\n"
         policy = "[collection kho.health]\n" + "".join(grant % (job, job, "write") for job in JOBS)
@@ -444,8 +446,20 @@ class World:
         if self.model.backup_is_refused():
             same("the backup of an outdated collection", self.execute(command, party=party).code, FAILED)
         is_foreign = self.model.backup_is_refused() or self.model.backup_looks_foreign()
-        code = self.run(command.plus(*["--accept-new"] * is_foreign), party=party).code
+
+        # The model has no fences, so the spare site is fenced only while the directory passes from it.
+        former = self.backup_owner
+        is_foreign |= former not in (None, self.main, self.spare)
+        if former and former is self.spare:
+            former.kho("cluster", "fence", "--yes", expect=None)
+        result = self.run(command.plus(*["--accept-new"] * is_foreign), party=party)
+        if former and former is self.spare:
+            former.kho("cluster", "unfence", "--yes", expect=None)
+
+        lacks_erasures = "that this cluster lacks" in " ".join(result.text.split())
+        code = 0 if result.code == PARTIAL and lacks_erasures else result.code
         if code == 0:
+            self.backup_owner = self.main
             self.oracle.tell(self.main, "backups")
         return code
 

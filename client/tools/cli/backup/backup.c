@@ -157,7 +157,9 @@ static int backup_command(const struct args *args)
 static const struct option_spec create_options[] = {
     {"full", NULL, "Take a full backup, which starts a new chain."},
     {"accept-new", NULL,
-     "Back up a cluster or a collection that does not continue the backups in DIR."},
+     "Back up a cluster or a collection that does not continue the backups in DIR. If DIR "
+     "belongs to another cluster, this declares that one lost, unless it responds and is in "
+     "service."},
     BACKUP_OPTIONS,
     {NULL, NULL, NULL},
 };
@@ -170,7 +172,9 @@ const struct command command_backup_create = {
         "Adds one backup point to DIR for each named collection, or for all collections, and for "
         "their legal holds and erasure ledgers. Every point contains the signed policy. The first "
         "point is a full one. Later points hold only the changes, unless they are no longer known. "
-        "The trash and unfinished copies are left out.\n\n"
+        "The trash and unfinished copies are left out. DIR passes to another cluster only if the "
+        "one that has used it is fenced or lost. The exit code is then 8 for as long as DIR has "
+        "erasures that the new cluster lacks.\n\n"
         "A point has every write that was acknowledged before its backup began. It may have later "
         "ones, so it is not a snapshot. A backup that fails or is killed leaves the earlier points "
         "intact, and the same command continues it. The files are compressed, and a master key "

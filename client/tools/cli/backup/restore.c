@@ -262,9 +262,11 @@ static int restore_command(const struct args *args)
 static const struct option_spec restore_options[] = {
     {"at", "WHEN",
      "Give each key its last saved state before this time, such as '2026-01-31 14:05' (local) or "
-     "'14:05 +07:00'. This is not a snapshot across keys. A slow write, or one just after a "
-     "node's restart, can be dated up to 10 s late, so the keys with a write in the 10 s after "
-     "this time are listed as undated, and the exit code is 8. If the points end before this time, "
+     "'14:05 +07:00'. This is not a snapshot across keys. A write just after a "
+     "node's restart can be dated up to 10 s late. Unless the nodes have been running since before "
+     "this time, the keys with a write in the 10 s after "
+     "it are therefore listed as undated, and the exit code is 8. If the points end before this "
+     "time, "
      "a restore "
      "that replaces records first takes another one."},
     {"point", "N", "The backup point to restore (default: the latest)."},
@@ -315,7 +317,8 @@ const struct command command_restore = {
     .details =
         "Without COLLECTION, restores the policy and every collection that the cluster lacks, "
         "with their holds. Services get access, and records expire, only once all are complete. "
-        "It exits with 8 if a collection of the policy could not be restored.\n\n"
+        "Any restore exits with 8 if it leaves out a collection, a saved grant or records that may "
+        "be good.\n\n"
         "With COLLECTION, fills a new collection that gets its name only when it is complete. "
         "Records keep their versions and expiry times. With KEYs, writes only those records into "
         "the existing collection, as new versions. A record that the backup lacks stays as it is, "

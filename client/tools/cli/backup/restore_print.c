@@ -374,13 +374,12 @@ static int report_undated(const struct restore_item *item, int code)
 
     /* The advised time has whole seconds, so it is rounded up. */
     return more_serious_exit_code(
-        code,
-        report_error(OPS_EUNHEALTHY,
-                     "%s has %zu undated key%s, whose write may be from before --at if it "
-                     "was slow or a node had just restarted; to get such a write, restore its "
-                     "key with --at '%s'",
-                     item->name, undated->count, plural(undated->count),
-                     zoned_time((undated->until_ms + 999) / 1000 * 1000, &time)));
+        code, report_error(OPS_EUNHEALTHY,
+                           "%s has %zu undated key%s, whose write may be from before --at if "
+                           "a node had just restarted; to get such a write, restore its "
+                           "key with --at '%s'",
+                           item->name, undated->count, plural(undated->count),
+                           zoned_time((undated->until_ms + 999) / 1000 * 1000, &time)));
 }
 
 int restore_report_gaps(const struct restore_plan *plan, const struct restore_keys *keys)

@@ -7,8 +7,7 @@
 #include <string.h>
 
 #include "client/tools/ops/base/escape.h"
-#include "client/tools/ops/base/memory.h"
-#include "client/tools/ops/policy/policy.h"
+#include "client/tools/ops/policy/other_site.h"
 
 /* What the target knows of one source. */
 struct source {
@@ -21,22 +20,6 @@ struct source {
 static bool is_copy_of(const struct promotion_copy *copy, const uint8_t *cluster)
 {
     return memcmp(copy->claim.state.source, cluster, sizeof copy->claim.state.source) == 0;
-}
-
-/* Returns the addresses of a map's nodes, as --cluster takes them. The caller frees them. */
-static char *seeds_of(const struct kho_map *map)
-{
-    char *seeds = ops_copy(NULL, 0);
-    for (uint32_t i = 0; i < map->node_count; i++) {
-        struct kho_map_node node;
-        kho_map_node(map, i, &node);
-        const bool is_ipv6 = strchr(node.address, ':') != NULL;
-        char *longer = ops_format("%s%s%s%s%s:%u", seeds, i > 0 ? "," : "", is_ipv6 ? "[" : "",
-                                  node.address, is_ipv6 ? "]" : "", node.port);
-        free(seeds);
-        seeds = longer;
-    }
-    return seeds;
 }
 
 /* Reads the newest of the maps that are stored with the source's copies. */
@@ -59,7 +42,7 @@ static int source_load(struct source *source, const struct promotion *promotion,
             map.epoch > source->epoch && policy_from_map(stored.bytes, stored.len, &policy) == 0) {
             policy_fini(&source->policy);
             free(source->seeds);
-            *source = (struct source){source->cluster, policy, seeds_of(&map), map.epoch};
+            *source = (struct source){source->cluster, policy, other_site_seeds(&map), map.epoch};
         }
         free((void *)stored.bytes);
     }
@@ -73,24 +56,12 @@ static int source_ask(struct source *source, const struct connection *target,
     if (source->seeds == NULL)
         return ops_fail(error, KHO_EUNAVAILABLE, "the mirror has not stored its addresses");
 
-    /* The target's local directory and its etcd do not apply to the source. */
-    const struct target same_admin = {.seeds = source->seeds,
-                                      .certs = target_certs(&target->target),
-                                      .deadline_ms = target->deadline_ms};
-    struct connection *connection;
-    int rc = connection_create(&same_admin, &connection, error);
-    if (rc != 0)
-        return rc;
-
-    connection_refresh(connection);
-    const struct kho_map map = policy_map(connection);
-    if (memcmp(map.cluster, source->cluster, sizeof map.cluster) == 0) {
+    struct kho_policy present;
+    const int rc = other_site_ask(target, source->cluster, source->seeds, &present, error);
+    if (rc == 0) {
         policy_fini(&source->policy);
-        source->policy = policy_of_cluster(connection);
-    } else {
-        rc = ops_fail(error, KHO_ECLUSTER, "another cluster responds at %s", source->seeds);
+        source->policy = present;
     }
-    connection_close(connection);
     return rc;
 }
 

@@ -25,6 +25,7 @@
 
 #include "client/tools/ops/backup/create/backup_report.h"
 #include "client/tools/ops/backup/create/dump.h"
+#include "client/tools/ops/backup/create/handover.h"
 #include "client/tools/ops/backup/create/saved_layouts.h"
 #include "client/tools/ops/backup/create/succession.h"
 #include "client/tools/ops/backup/repository/alarm.h"
@@ -728,6 +729,11 @@ static int back_up_rules(struct backup *backup, struct ops_error *error)
     if (rc == 0 && !options->accept_new)
         rc = succession_check_cluster(&catalog, &backup->map, error);
     if (rc == 0)
+        rc = handover_check(&catalog, backup->remote.connection, &backup->policy,
+                            options->accept_new, error);
+    if (rc == 0)
+        rc = handover_begin(&catalog, backup->map.cluster, error);
+    if (rc == 0)
         rc = back_up_policy(backup, error);
     if (rc == 0)
         rc = back_up_kind(backup, KHO_COLLECTION_LEDGER, error);
@@ -752,6 +758,13 @@ static int back_up_all(struct backup *backup, struct ops_error *error)
     /* The rules come first, so that the policy in each point also has a point of its own. */
     if (rc == 0)
         rc = back_up_rules(backup, error);
+
+    /* Erased records in service matter more than any other flaw. */
+    if (rc == 0) {
+        const char *flaw = handover_check_erasures(options->dir, &options->keyring,
+                                                   backup->remote.connection, options->observer);
+        backup->flaw = flaw[0] != '\0' ? flaw : backup->flaw;
+    }
 
     /* A name that does not exist is reported, but does not stop the other collections. */
     for (size_t i = 0; rc == 0 && options->names[i] != NULL; i++) {

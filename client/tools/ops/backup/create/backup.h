@@ -16,7 +16,7 @@ struct backup_options {
     const char *const *names;
     struct keyring keyring; /* if it is not empty, new points are encrypted */
     bool unencrypted;       /* allow an empty keyring for a secured cluster */
-    bool accept_new;        /* skip the checks of succession.h */
+    bool accept_new;        /* skip succession.h, and take a silent owner for lost (handover.h) */
     bool full;              /* start new chains */
     uint64_t full_every_ms; /* start a new chain once its full point is this old; 0 for never */
     /* A job looks for a collection's changes whenever another `every_ms` has passed since its
@@ -54,8 +54,9 @@ int backup_check_encryption(const struct target *target, const struct backup_opt
                             struct ops_error *error);
 /* Returns 0 if it has tried every collection. Otherwise it returns -EBUSY if another backup has
  * locked the directory for longer than the deadline, KHO_ECANCELED, an error of
- * backup_check_encryption() or succession.h, or an error of the directory or the connection. If
- * `every_ms` is 0 and none of the names exists, it writes nothing and returns KHO_ENOCOLLECTION. */
+ * backup_check_encryption(), handover.h or succession.h, or an error of the directory or the
+ * connection. If `every_ms` is 0 and none of the names exists, it writes nothing and returns
+ * KHO_ENOCOLLECTION. */
 int backup_run(const struct target *target, const struct backup_options *options,
                struct ops_error *error);
 /* Returns the result of the options' `is_damaged`, or false if they have none. */

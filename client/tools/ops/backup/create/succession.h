@@ -2,7 +2,7 @@
  *
  * The latest point is what a restore brings back. A reinstalled cluster, or a collection that was
  * dropped and created again, must therefore not write it. One whose records came from a restore, a
- * mirror or a take-over continues the backups of its predecessor.
+ * mirror or a take-over continues the backups of its predecessor, if handover.h allows that too.
  *
  * Both functions return 0, OPS_EFOREIGN, or the error of a point that they could not read. */
 #ifndef KHO_CLIENT_TOOLS_OPS_BACKUP_CREATE_SUCCESSION_H

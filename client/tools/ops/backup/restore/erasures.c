@@ -168,10 +168,11 @@ static int judge_ledger(struct restore_plan *plan, struct restore_item *item,
     /* The backup knows a later data set of this line, which an admin has begun by distrusting
      * erasures (R14.15). The target still has the earlier one. */
     if (item->trusted == NULL && inventory_last_of_line(inventory, source) != source)
-        ops_warn(plan->options->observer,
-                 "warning: an admin has distrusted erasures of %s that this cluster still applies; "
-                 "see --distrust-erasures-after",
-                 item->name);
+        ops_incomplete(
+            plan->options->observer,
+            "warning: an admin has distrusted erasures of %s that this cluster still applies; "
+            "see --distrust-erasures-after",
+            item->name);
     return 0;
 }
 

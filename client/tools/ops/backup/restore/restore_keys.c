@@ -186,7 +186,8 @@ static int find_undated(struct restore_keys *keys, struct ops_error *error)
 {
     struct point_selection wanted;
     const struct point_chain chain = wanted_chain(keys, &wanted);
-    int rc = undated_keys_find(&keys->plan->items[0].undated, &chain, is_wanted, keys, error);
+    int rc = undated_keys_find(&keys->plan->items[0].undated, &chain, &keys->plan->inventory,
+                               keys->plan->remote.connection, is_wanted, keys, error);
     point_selection_fini(&wanted);
     return rc;
 }

@@ -283,13 +283,9 @@ static void want_grants(struct restore_plan *plan, const struct restore_item *it
     const bool is_ordinary = item->settings.kind == KHO_COLLECTION_ORDINARY;
     struct kho_map_collection dropped;
     if (!is_ordinary || !identity_last_dropped(&map, item->settings.dataset, &dropped)) {
-        if (has_rules && is_ordinary &&
-            kho_map_has_role(&map, item->settings.dataset, NAME_WITHDRAWN))
-            ops_incomplete(plan->options->observer,
-                           "warning: %s gets no grants, because this cluster had withdrawn some "
-                           "before it dropped the collection; add them with 'kho grant add'",
-                           item->name);
-        else if (listed != NULL && collection_in_use(listed))
+        const bool has_withdrawn = has_rules && is_ordinary &&
+                                   kho_map_has_role(&map, item->settings.dataset, NAME_WITHDRAWN);
+        if (!has_withdrawn && listed != NULL && collection_in_use(listed))
             policy_copy_grants(&plan->wanted, item->filled, &head->policy, listed->name);
         return;
     }
@@ -309,11 +305,6 @@ static void want_grants(struct restore_plan *plan, const struct restore_item *it
     policy_copy_grants(&plan->wanted, dropped.name, &common, dropped.name);
     policy_copy_grants(&plan->wanted, item->filled, &common, dropped.name);
     policy_fini(&common);
-    if (has_rules)
-        ops_warn(plan->options->observer,
-                 "warning: %s gets the backup's settings, and only the grants that both the backup "
-                 "and %s have; check them with 'kho grant ls' afterwards",
-                 item->name, dropped.name);
 }
 
 /* Returns true if the target, or another cluster that is newer than `head`, has released the hold.
@@ -951,9 +942,9 @@ static int plan_rules(struct restore_plan *plan, uint64_t dataset, bool is_copy,
         want_grants(plan, item, head, ruler_of(plan, head, dataset));
     else if (!is_free && plan->inventory.signed_by != NULL)
         ops_warn(plan->options->observer,
-                 "warning: %s keeps the grants that it has in this cluster; %s", item->name,
-                 has_had ? "check them, because the backup's cluster may have withdrawn some"
-                         : "to get those of the backup, drop it before the restore");
+                 "warning: %s keeps the grants that it has in this cluster; check them, because "
+                 "the backup's cluster may have withdrawn some",
+                 item->name);
 
     if (!has_had)
         want_cluster_wide(plan);
@@ -1167,6 +1158,41 @@ static void warn_of_unsaved(const struct restore_plan *plan, const struct restor
                        name, end);
 }
 
+/* Names each saved grant that a restored collection does not get in full. A copy is meant to have
+ * none, and a cluster that has both the collection and its latest point knows its grants best. */
+static void warn_of_grants(const struct restore_plan *plan, const struct restore_item *item)
+{
+    const uint64_t dataset = item->settings.dataset;
+    const struct kho_policy *target = &target_head(plan)->policy;
+    const struct inventory_head *saver = saver_of(plan, dataset);
+    const bool has_own =
+        policy_current(target, dataset) != NULL || policy_trashed(target, dataset) != NULL;
+    if (!restore_creates(item) || item->settings.kind != KHO_COLLECTION_ORDINARY || saver == NULL ||
+        plan->options->without_rules || (saver == target_head(plan) && has_own))
+        return;
+
+    /* If the saver has dropped the collection since, its latest point has the last grants. */
+    const struct policy_source *source =
+        policy_current(&saver->policy, dataset) != NULL
+            ? saver->source
+            : source_of(plan, inventory_latest(&plan->inventory, dataset));
+    struct kho_policy saved = {0};
+    (void)policy_from_map(source->bytes, source->len, &saved);
+    const struct kho_collection_info *listed = policy_current(&saved, dataset);
+    for (size_t i = 0; listed != NULL && i < saved.grant_count; i++) {
+        const struct kho_grant *grant = &saved.grants[i].grant;
+        if (strcmp(saved.grants[i].collection, listed->name) == 0 &&
+            grant->until_s > wall_clock_ms() / 1000 &&
+            policy_grant_narrows(grant, policy_grant(&plan->wanted, item->filled, grant)) &&
+            policy_grant_narrows(grant, policy_grant(target, item->name, grant)))
+            ops_incomplete(plan->options->observer,
+                           "warning: %s does not get the saved grant to %s for '%s', which may "
+                           "have been withdrawn; if it still applies, run 'kho grant add'",
+                           item->name, grant->service, grant->purpose);
+    }
+    policy_fini(&saved);
+}
+
 /* Returns true if the restore brings back what the cluster lacks, and so adds no second copy. */
 static bool is_recovery(const struct restore_plan *plan)
 {
@@ -1190,7 +1216,8 @@ static int find_undated(struct restore_plan *plan, struct ops_error *error)
     for (size_t i = 0; rc == 0 && i < plan->item_count; i++) {
         struct restore_item *item = &plan->items[i];
         if (restore_creates(item))
-            rc = undated_keys_find(&item->undated, &item->chain, may_name_cb, item, error);
+            rc = undated_keys_find(&item->undated, &item->chain, &plan->inventory,
+                                   plan->remote.connection, may_name_cb, item, error);
     }
     return rc;
 }
@@ -1213,8 +1240,10 @@ int restore_plan_init(struct restore_plan *plan, const struct target *target,
         rc = repetition_check(plan, error);
     if (rc == 0)
         rc = restore_room_check(plan, error);
-    for (size_t i = 0; rc == 0 && i < plan->item_count; i++)
+    for (size_t i = 0; rc == 0 && i < plan->item_count; i++) {
         warn_of_unsaved(plan, &plan->items[i]);
+        warn_of_grants(plan, &plan->items[i]);
+    }
 
     /* The trusted points decide which entries are loaded, and the review needs those entries. */
     if (rc == 0 && restore_distrusts(plan))

@@ -1,13 +1,15 @@
 /* undated.h: finds the keys for which a restore by time may omit an acknowledged write.
  *
- * A restore dates each state by its version. After a node's restart (R8.3), and for a slow write
- * (R18.4), that version is ahead of the time of the write, and nothing in a point shows it. A state
- * that is dated shortly after the chosen time is therefore *undated*: it may be from before. The
- * restore leaves it out, because it may just as well be the mistake, and names its key. */
+ * A restore dates each state by its version. After a node's restart (R8.3), that version is ahead
+ * of the time of the write. Unless the nodes show that they were running, a state that is dated
+ * shortly after the chosen time is therefore *undated*: it may be from before. So is one whose
+ * point shows that it is ahead. The restore leaves it out, because it may just as well be the
+ * mistake, and names its key. The lead of a slow write (R18.4) stands for its duration, so it is no
+ * such case. */
 #ifndef KHO_CLIENT_TOOLS_OPS_BACKUP_RESTORE_UNDATED_H
 #define KHO_CLIENT_TOOLS_OPS_BACKUP_RESTORE_UNDATED_H
 
-#include "client/tools/ops/backup/repository/catalog.h"
+#include "client/tools/ops/backup/repository/inventory.h"
 
 /* It starts zeroed. */
 struct undated_keys {
@@ -22,6 +24,7 @@ typedef bool (*undated_filter_fn)(const void *arg, const struct kho_result *reco
 /* Reads the points of a chain that ended after chain->before_ms, unless that is 0. Returns 0 or an
  * error of catalog_read_chain(). Call undated_keys_fini() in any case. */
 int undated_keys_find(struct undated_keys *keys, const struct point_chain *chain,
+                      const struct inventory *inventory, struct connection *connection,
                       undated_filter_fn filter, const void *arg, struct ops_error *error);
 void undated_keys_fini(struct undated_keys *keys);
 
