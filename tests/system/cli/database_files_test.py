@@ -154,3 +154,19 @@ def test_a_services_first_import_works(clusters):
     cluster.grant(cluster.SERVICE, "kho.imports", "write")
     assert cluster.kho(*command).err == b""
     assert cluster.kho("export", "people", "--format", "csv", "--certs", cluster.service).out == b"name,code\nAn,001\n"
+
+
+def test_a_service_needs_no_grant_on_the_headers_and_no_export_hides_that(clusters):
+    cluster = clusters.local("people")
+    service, export = ("--certs", cluster.service), ("export", "people", "--format", "csv")
+    cluster.kho("import", "people", write("first.csv", "id,name,town", "1,An,Huế"))
+    command = "import", "people", write("in.csv", "id,town,name", "2,Vinh,Bình"), *service
+    for plan_option in ("--plan",), ():
+        assert "needs --columns HEADER --key 1 --delimiter ," in cluster.kho(*command, *plan_option).text
+    assert values(cluster, "people") == {"1": "1,An,Huế", "2": "2,Vinh,Bình"}
+
+    own = cluster.kho(*export, *service)
+    assert own.out.startswith(b"column1,column2,column3\n") and b"only numbered" in own.err
+    cluster.kho("grant", "rm", cluster.SERVICE, "people")
+    assert b"has stored other columns in people" in cluster.kho(*export).err
+    assert cluster.kho(*export, "--columns", "id,a,b").err == b""

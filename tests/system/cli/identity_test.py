@@ -358,7 +358,7 @@ def test_a_mirror_that_has_missed_a_rename_keeps_two_collections_apart(new, drop
 def test_the_csv_header_stays_with_the_records(new, ca):
     def export(cluster, name="people", **options):
         result = cluster.kho("export", name, "--format", "csv", **options)
-        return result.out, b"--columns" in result.err
+        return result.out, b"only numbered" in result.err
 
     source, target = new(), new()
     source.kho("import", "people", "-", "--format", "csv", "--create", stdin=ROWS)

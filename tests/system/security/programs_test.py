@@ -119,16 +119,15 @@ def test_records_are_imported_and_copied_with_the_least_rights(clusters, cluster
     assert "'write' on kho.imports" in cluster.kho(*import_csv, stdin=CSV).text, "the header is not saved yet"
     cluster.kho(*import_csv[:-2], stdin=CSV)
 
-    say("a service that cannot save its header stores no row, unless it finds that header there")
-    same, swapped = b"id,name\nnew,Vu\n", b"name,id\nVu,swapped\n"
-    for rows in same, swapped:
-        for plan in ("--plan",), ():
-            assert "ask an admin to grant write on it" in cluster.kho(*import_csv, *plan, stdin=rows, expect=DENIED).text
-        cluster.grant("tax", "kho.imports", "read")
+    say("a service that finds another header and cannot save its own stores no row")
+    swapped = b"name,id\nVu,swapped\n"
+    cluster.grant("tax", "kho.imports", "read")
+    for plan in ("--plan",), ():
+        assert "ask an admin to grant write on it" in cluster.kho(*import_csv, *plan, stdin=swapped, expect=DENIED).text
     with open(path("large.csv"), "wb") as file:
         file.write(swapped + b"".join(b"Vu,k%d\n" % number for number in range(30000)))
     cluster.kho("import", "records", "large.csv", "--certs", tax, expect=DENIED)
-    for key in "new", "swapped", "k0":
+    for key in "swapped", "k0":
         cluster.kho("get", "records", key, expect=1)
     cluster.kho(*import_csv, stdin=b"ID,Name\nnew,Vu\n")
     cluster.kho("del", "records", "new")
@@ -140,7 +139,7 @@ def test_records_are_imported_and_copied_with_the_least_rights(clusters, cluster
     for options, rows in (("--columns", "id,name"), CSV.split()), (("--no-header",), CSV.split()[1:]):
         exported = cluster.kho(*export, *options, "--certs", police).out
         assert sorted(exported.split()) == sorted(rows), "the saved header is not needed: %s" % exported
-    refused(cluster, police, export, "kho.imports", "read on it", "--columns")
+    assert "'read' on kho.imports" in cluster.kho(*export, "--certs", police).text
     cluster.grant("police", "kho.imports", "read")
     exported = cluster.kho("export", "records", "-", "--format", "csv", "--certs", police).out
     assert sorted(exported.split()) == sorted(CSV.split()), "the export is complete: %s" % exported

@@ -140,9 +140,7 @@ int csv_layout_load(struct connection *connection, const char *collection,
     return ops_fail(error, rc,
                     "cannot read the CSV header of %s from the collection " LAYOUT_COLLECTION
                     ": %s; --columns ROW supplies the header instead",
-                    collection,
-                    rc == KHO_EDENIED ? "access is denied; ask an admin to grant read on it"
-                                      : kho_strerror(rc));
+                    collection, kho_strerror(rc));
 }
 
 int csv_layout_store(struct connection *connection, uint32_t collection_id,

@@ -22,6 +22,8 @@
 #include "client/tools/ops/base/escape.h"
 #include "client/tools/ops/base/memory.h"
 #include "client/tools/ops/cluster/lanes.h"
+#include "client/tools/ops/cluster/reserved.h"
+#include "client/tools/ops/cluster/rules.h"
 #include "client/tools/ops/cluster/topology.h"
 #include "client/tools/ops/erasure/ledger_view.h"
 #include "client/tools/ops/format/format_json_text.h"
@@ -603,6 +605,40 @@ static bool has_inherited(struct connection *connection, const char *collection)
     return false;
 }
 
+/* Says why the header of an export without --columns is unknown or may be wrong. `status` is that
+ * of reading the layout. */
+static void explain_header(const struct exporting *ex, int status)
+{
+    const struct ops_observer *observer = ex->options->observer;
+    const char *collection = ex->options->collection;
+    const bool inherited = has_inherited(ex->connection, collection);
+    struct kho_map map;
+    const bool has_grants =
+        !topology_map(ex->connection->client, &map) || rules_counts(&map).level != KHO_SECURITY_OFF;
+
+    if (status == KHO_EDENIED)
+        ops_warn(observer,
+                 "note: the columns are only numbered, because the saved header needs the right "
+                 "'read' on " LAYOUT_COLLECTION "; give --columns ROW to name them, and --key and "
+                 "--delimiter unless the key is the first of fields that commas separate");
+    else if (*ex->layout.dialect.delimiter == '\0' && inherited)
+        ops_warn(
+            observer,
+            "warning: the records of %s come from a restore, a mirror or a take-over, and this "
+            "cluster has no CSV header for them, so the columns are only numbered; name them "
+            "with --columns ROW",
+            collection);
+
+    /* A service can write nowhere but among its records, so nothing shows that it has imported
+     * another header. Inherited records may come from a cluster with such services. */
+    if (ex->layout.header != NULL && !ex->layout.mixed && (has_grants || inherited))
+        ops_warn(observer,
+                 "note: the header is that of the last import that could save one; if a service "
+                 "without the right 'write' on " LAYOUT_COLLECTION
+                 " has stored other columns in %s, give --columns ROW",
+                 collection);
+}
+
 /* Determines the CSV layout (delimiter, header and key column) to export. It starts from the layout
  * that an import has stored for the collection, and applies the export's options. It also fills in
  * `validator`, the options of the parser that checks each exported row. */
@@ -613,18 +649,13 @@ static int prepare_csv(struct exporting *ex, struct splitter_options *validator,
     const char *collection = ex->options->collection, *header = ex->options->header;
     const char *wanted = ex->options->delimiter;
     int rc = csv_layout_load(ex->connection, collection, layout, error);
-    /* If the options determine the header, the export can do without the stored layout. */
-    if (rc != 0 && header == NULL && !ex->options->no_header)
-        return rc;
 
-    if (*layout->dialect.delimiter == '\0' && header == NULL && !ex->options->no_header &&
-        has_inherited(ex->connection, collection))
-        ops_warn(
-            ex->options->observer,
-            "warning: the records of %s come from a restore, a mirror or a take-over, and this "
-            "cluster has no CSV header for them, so the columns are only numbered; name them "
-            "with --columns ROW",
-            collection);
+    /* If the options determine the header, the export can do without the stored layout. */
+    if (header == NULL && !ex->options->no_header) {
+        if (rc != 0 && rc != KHO_EDENIED)
+            return rc;
+        explain_header(ex, rc);
+    }
 
     if (layout->mixed && header == NULL)
         return ops_fail(error, OPS_EUSAGE,

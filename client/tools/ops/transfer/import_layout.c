@@ -72,9 +72,10 @@ static struct csv_layout merge(const struct csv_layout *old, const struct csv_la
     return merged;
 }
 
-/* Merges a layout into the stored one. Returns KHO_ECHANGED if another import came in between. */
+/* Merges a layout into the stored one. Returns KHO_ECHANGED if another import came in between.
+ * Unless the stored one cannot be read, *ret_differs tells whether it has other columns. */
 static int try_save(struct connection *connection, const struct csv_layout_change *change,
-                    const struct ops_observer *observer)
+                    const struct ops_observer *observer, bool *ret_differs)
 {
     struct csv_layout old;
     struct kho_version version;
@@ -100,6 +101,7 @@ static int try_save(struct connection *connection, const struct csv_layout_chang
     if (rc == KHO_EDENIED && old.header != NULL && !differs)
         rc = 0;
 
+    *ret_differs = differs;
     free(old.header);
     return rc;
 }
@@ -109,27 +111,32 @@ int csv_layout_save(struct connection *connection, const struct csv_layout_chang
 {
     /* Merging twice does no harm, so a put whose outcome later puts have hidden is repeated too. */
     int rc, tries = 0;
+    bool differs = false;
     do
-        rc = try_save(connection, change, observer);
+        rc = try_save(connection, change, observer, &differs);
     while ((rc == KHO_ECHANGED || rc == KHO_EUNDECIDABLE) && ++tries < SAVE_TRIES_MAX);
 
     /* A file without a header differs only in its rows' shape, which an export checks itself. */
     if (rc == 0 || (rc == KHO_EDENIED && change->layout.header == NULL))
         return 0;
 
+    if (rc == KHO_EDENIED && !differs) {
+        ops_warn(observer,
+                 "note: the header is not saved, because that needs the right 'write' "
+                 "on " LAYOUT_COLLECTION "; a CSV export of %s needs --columns HEADER --key %s "
+                 "--delimiter %s",
+                 change->collection, shell_word(change->layout.key).text,
+                 shell_word(csv_delimiter_name(change->layout.dialect.delimiter)).text);
+        return 0;
+    }
+
     /* There is no earlier header either, so an export only numbers the columns. */
     if (connection_collection(connection, LAYOUT_COLLECTION) == NULL) {
-        if (rc == KHO_EDENIED)
-            ops_warn(observer,
-                     "note: a CSV export of %s needs --columns, because a service saves headers "
-                     "only if it has the right 'write' on " LAYOUT_COLLECTION,
-                     change->collection);
-        else
-            ops_incomplete(observer,
-                           "warning: the CSV header of %s could not be saved in the "
-                           "collection " LAYOUT_COLLECTION
-                           ": %s; run the import again later, or export with --columns",
-                           change->collection, kho_strerror(rc));
+        ops_incomplete(observer,
+                       "warning: the CSV header of %s could not be saved in the "
+                       "collection " LAYOUT_COLLECTION
+                       ": %s; run the import again later, or export with --columns",
+                       change->collection, kho_strerror(rc));
         return 0;
     }
 

@@ -24,9 +24,10 @@ struct csv_layout_change {
  * are the same. Several imports may call it at once.
  *
  * Returns 0, or an error of the cluster. The rows must then not be stored, because an export could
- * write them below another header. A denial is no error if the stored header is the same, or if
- * the file has none. If LAYOUT_COLLECTION is missing, no header can be wrong, so the failure to
- * create it is no error. */
+ * write them below another header. A denial is an error only if the client has read a layout with
+ * other columns, and the file has a header. Otherwise it leaves no trace, so an export says that it
+ * cannot vouch for the header. If LAYOUT_COLLECTION is missing, no header can be wrong, so the
+ * failure to create it is no error. */
 int csv_layout_save(struct connection *connection, const struct csv_layout_change *change,
                     const struct ops_observer *observer, struct ops_error *error);
 
