@@ -37,6 +37,15 @@ def test_a_test_cluster_does_not_get_the_directory_of_a_cluster_in_service(old, 
         old.back_up("--accept-new")
 
 
+def test_an_owner_that_has_dropped_its_collections_keeps_the_directory(old, new):
+    old.back_up()
+    old.kho("collection", "drop", "people", "--yes")
+    trial = new()
+    trial.restore()
+    refused(trial.back_up(expect=6), "EFOREIGN", "is not fenced", "--accept-new")
+    trial.back_up("--accept-new")
+
+
 def test_a_failover_that_was_called_off_leaves_the_directory_where_it_is(old, new):
     old.create("unmirrored")
     old.back_up()

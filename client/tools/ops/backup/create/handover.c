@@ -78,6 +78,15 @@ static const char *find_in_service(const struct catalog *catalog, const struct k
     return has_failed_over ? nullptr : unshared;
 }
 
+/* Returns true if the owner has a collection that is fenced or a mirror's copy. */
+static bool has_stepped_down(const struct kho_policy *owner)
+{
+    for (size_t i = 0; i < owner->collection_count; i++)
+        if (owner->collections[i].fenced || owner->collections[i].state == KHO_COLLECTION_MIRRORED)
+            return true;
+    return false;
+}
+
 static int judge_owner(const struct catalog *catalog, const struct connection *connection,
                        const struct kho_policy *policy, const struct kho_map *saved, bool is_lost,
                        struct ops_error *error)
@@ -102,12 +111,14 @@ static int judge_owner(const struct catalog *catalog, const struct connection *c
         ops_detail(error, "if this is a test cluster, back it up to another directory");
         ops_detail(error, "if it replaces that cluster, first run 'kho cluster fence --cluster %s'",
                    shell_word(seeds).text);
-    } else if (status != 0 && !is_gone) {
+    } else if (!is_gone && !has_stepped_down(&owner)) {
+        /* An owner that has dropped its collections may be about to restore them. */
         rc = ops_fail(error, OPS_EFOREIGN,
-                      "nothing was backed up, because %s belongs to another cluster, which cannot "
-                      "be asked whether it is in service",
-                      catalog->dir);
-        ops_detail(error, "%s", failure.message);
+                      "nothing was backed up, because %s belongs to another cluster, which %s",
+                      catalog->dir,
+                      status != 0 ? "cannot be asked whether it is in service" : "is not fenced");
+        if (status != 0)
+            ops_detail(error, "%s", failure.message);
         ops_detail(error, "if this is a test cluster, back it up to another directory");
         ops_detail(error,
                    "if that cluster is lost, run 'kho backup create %s --accept-new' once, with "
