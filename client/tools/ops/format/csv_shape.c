@@ -45,6 +45,8 @@ struct csv_shape csv_shape_of(struct csv_row row)
         shape.codes |= csv_is_code(cell) ? bit : 0;
         for (const uint8_t *at = (const uint8_t *)cell; *at != '\0'; at++) {
             shape.letters |= isalpha(*at) || *at >= 0x80 ? bit : 0;
+            shape.small |= islower(*at) || *at >= 0x80 ? bit : 0;
+            shape.capitals |= isupper(*at) ? bit : 0;
             shape.digits |= isdigit(*at) ? bit : 0;
             shape.spaces |= *at == ' ' ? bit : 0;
         }
@@ -66,9 +68,13 @@ bool csv_may_be_header(const struct csv_shape *row, const struct csv_shape *next
     if (row->counts)
         return row->letters != next->letters || next->len > 2 * row->len + 4;
 
-    /* A label is above a number, or several words are above a code. */
+    /* A label is above a number, or above a code that differs in its words or its letter case. */
+    const uint64_t unlike =
+        row->spaces | (row->small ^ next->small) | (row->capitals ^ next->capitals);
+    const bool has_one_case =
+        (row->small == 0) != (next->small == 0) || (row->capitals == 0) != (next->capitals == 0);
     return (row->any & next->digits & ~next->letters) != 0 ||
-           (row->spaces & next->codes & key) != 0;
+           (next->codes & key & (has_one_case ? key : unlike)) != 0;
 }
 
 bool csv_may_be_footer(const struct csv_shape *row, const struct csv_shape *first, uint64_t key)

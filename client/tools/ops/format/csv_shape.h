@@ -10,7 +10,7 @@ struct csv_shape {
     size_t len;
     size_t columns, filled; /* `filled` counts those with text; 0 if the quotes are malformed */
     uint64_t any, codes;    /* the cell is not empty; it is a code */
-    uint64_t letters, digits, spaces; /* the cell has one */
+    uint64_t letters, small, capitals, digits, spaces; /* the cell has one */
     bool counts; /* the cells letter or number the columns, as in A,B,(1),(2) */
     char sign;   /* the punctuation with which every cell begins, or 0 */
 };

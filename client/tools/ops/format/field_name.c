@@ -18,8 +18,7 @@ static int32_t ignore_cb(int32_t c, void *arg)
     return is_space || c == '\'' ? SOFT_HYPHEN : c;
 }
 
-/* Returns the number of code points, which exceeds FOLDED_MAX if the name is too long or invalid.
- */
+/* Returns the number of code points, or more than FOLDED_MAX for a long or invalid name. */
 static size_t fold(const char *name, int32_t to[FOLDED_MAX])
 {
     /* NOLINTNEXTLINE(clang-analyzer-optin.core.EnumCastOutOfRange): the options are flags */

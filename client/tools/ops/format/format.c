@@ -194,7 +194,7 @@ void splitter_skip(struct splitter *s, size_t to)
     s->value_end = kho_max(s->value_end, to);
 }
 
-bool splitter_line(struct splitter *s, size_t *ret_end, size_t *ret_next)
+bool splitter_line(struct splitter *s, size_t *ret_begin, size_t *ret_end)
 {
     /* The LF of a CRLF may arrive in a later chunk than its CR, so it is skipped only now. */
     if (s->scanned_cr && s->scan < s->end) {
@@ -214,12 +214,13 @@ bool splitter_line(struct splitter *s, size_t *ret_end, size_t *ret_next)
      * file's last line needs no terminator. */
     s->seen = kho_max(s->seen, s->scan);
     s->seen = (size_t)(format_find_line_end(s->bytes + s->seen, s->bytes + s->end) - s->bytes);
-    *ret_end = *ret_next = s->seen;
-    if (s->seen == s->end)
-        return s->ended;
+    if (s->seen == s->end && !s->ended)
+        return false;
 
-    s->scanned_cr = s->bytes[s->seen] == '\r';
-    ++*ret_next;
+    *ret_begin = s->scan;
+    *ret_end = s->seen;
+    s->scanned_cr = s->seen < s->end && s->bytes[s->seen] == '\r';
+    s->scan = s->seen + (s->seen < s->end);
     return true;
 }
 
@@ -317,13 +318,6 @@ bool splitter_skip_bom(struct splitter *s)
         s->has_bom = true;
         splitter_skip(s, s->begin + len);
     }
-}
-
-bool format_is_blank(const uint8_t *from, const uint8_t *to)
-{
-    while (from < to && (*from == ' ' || *from == '\t' || *from == '\r'))
-        from++;
-    return from == to;
 }
 
 int splitter_next(struct splitter *s, struct format_record *ret_record)

@@ -198,9 +198,8 @@ void splitter_end(struct splitter *s);
  *   column or a .kho file is corrupt. No records follow. */
 int splitter_next(struct splitter *s, struct format_record *ret_record);
 
-/* Returns true if the splitter has read an explicit end marker: the closing bracket of a JSON
- * array, or the last line of the "records" format. Such a file is valid even if it has no records.
- */
+/* Returns true if the splitter has read an end marker: the closing bracket of a JSON array, or the
+ * last line of the "records" format. Such a file is valid even if it has no records. */
 bool splitter_saw_end_marker(const struct splitter *s);
 
 /* Returns the end of `text` if [at, end) begins with it, and otherwise `at`. */
@@ -221,16 +220,13 @@ bool splitter_ahead(const struct splitter *s, const uint8_t **ret_end);
 size_t detect_utf8_prefix(const uint8_t *bytes, size_t len);
 /* Returns the first CR or LF in [from, to), or `to` if there is none. */
 const uint8_t *format_find_line_end(const uint8_t *from, const uint8_t *to);
-/* A helper for the formats' callbacks. Finds the next complete line. It is [s->scan, *ret_end)
- * without its terminator, and the following line starts at *ret_next. Returns false if more bytes
- * are needed. */
-bool splitter_line(struct splitter *s, size_t *ret_end, size_t *ret_next);
+/* A helper for the formats' callbacks. Advances s->scan over the next complete line, which is
+ * [*ret_begin, *ret_end) without its terminator. Returns false if more bytes are needed. */
+bool splitter_line(struct splitter *s, size_t *ret_begin, size_t *ret_end);
 /* Discards the byte order marks at s->begin. Returns false if more bytes are needed. */
 bool splitter_skip_bom(struct splitter *s);
 /* Discards the bytes [begin, to). */
 void splitter_skip(struct splitter *s, size_t to);
-/* Returns true if the range holds only spaces, tabs and carriage returns. */
-bool format_is_blank(const uint8_t *from, const uint8_t *to);
 /* Writes "file:line: " and the formatted message into s->message and returns `code`. */
 int splitter_fail(struct splitter *s, uint64_t line, int code, const char *message_format, ...)
     __attribute__((format(printf, 4, 5)));

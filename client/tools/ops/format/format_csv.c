@@ -309,10 +309,9 @@ static bool joins_rows(const struct splitter *s, const struct format_record *rec
     return rows > 1;
 }
 
-/* Checks a row of a file without a header, in which nothing confirms the dialect. `key` has the
- * first part of the row's key. Returns 0 or -EINVAL. */
-static int check_dialect(struct splitter *s, const struct format_record *record,
-                         const struct csv_row *key)
+/* Checks a row of a file without a header, in which nothing confirms the delimiter. Returns 0 or
+ * -EINVAL. */
+static int check_delimiter(struct splitter *s, const struct format_record *record)
 {
     struct csv_row first = csv_row(&s->csv, record->value, record->value_len);
     csv_row_next(&first);
@@ -330,14 +329,21 @@ static int check_dialect(struct splitter *s, const struct format_record *record,
                                  "of the delimiter; give the whole delimiter, as in --delimiter "
                                  "';', or --delimiter none if the file has one column",
                                  *at, isprint(*at) ? *at : '?');
-
-    if (!s->csv.backslashes && !s->options.literal &&
-        (first.row_end[-1] == '\\' || memchr(key->begin, '\\', (size_t)(key->end - key->begin))))
-        return splitter_fail(s, record->line, -EINVAL,
-                             "the row has a backslash in its key or at its end; give "
-                             "--backslash-escapes if it begins an escape, as in the exports of "
-                             "MySQL, or --literal if it is text");
     return 0;
+}
+
+/* Returns true if escapes would change a row's key or fields. With a header, the number of columns
+ * shows an escaped delimiter or line end. */
+static bool may_be_escaped(const struct splitter *s, const struct format_record *record,
+                           const struct csv_row *key)
+{
+    const size_t len = record->value_len;
+    const uint8_t *at = memchr(key->begin, '\\', (size_t)(key->end - key->begin));
+    if (!s->options.no_header)
+        return at != NULL && memmem(at, (size_t)(key->end - at), "\\\\", 2) != NULL;
+    return at != NULL || record->value[len - 1] == '\\' ||
+           (memchr(record->value, '\\', len) != NULL &&
+            memmem(record->value, len, (char[]){'\\', *s->csv.delimiter}, 2) != NULL);
 }
 
 /* Checks the syntax of a row, and finds the fields of its key. The first row sets the number of
@@ -358,12 +364,19 @@ static int split_row(struct splitter *s, const struct format_record *record,
     const struct csv_row *key = &ret_keys[0];
     if (s->csv.columns == 0 && row.problem == NULL)
         s->csv.columns = row.count;
-    if (s->options.no_header && !s->options.checks_export && check_dialect(s, record, key) < 0)
+    if (s->options.no_header && !s->options.checks_export && check_delimiter(s, record) < 0)
         return -EINVAL;
+    const bool is_decided = s->csv.backslashes || s->options.literal || s->options.bare_marks;
+    if (!is_decided && !s->options.checks_export && may_be_escaped(s, record, key))
+        return splitter_fail(
+            s, record->line, -EINVAL,
+            "the row has a backslash in its key or at the end of a field; give "
+            "--backslash-escapes if it begins an escape, as in the exports of "
+            "MySQL, --unmark if kho 0.6.0 has exported the file, or else --literal");
 
     const char *problem = row.problem;
     const bool is_ragged = row.count != s->csv.columns && !s->csv.allow_ragged;
-    if ((problem != NULL || is_ragged) && !s->csv.backslashes && !s->options.literal &&
+    if ((problem != NULL || is_ragged) && !is_decided &&
         (s->after_backslash || memchr(record->value, '\\', record->value_len) != NULL))
         problem = "the row that begins here is malformed, and it or the row above has a backslash; "
                   "give --backslash-escapes if that begins an escape, as in the exports of MySQL, "
@@ -376,7 +389,7 @@ static int split_row(struct splitter *s, const struct format_record *record,
     if (is_ragged)
         return splitter_fail(s, record->line, KHO_EMALFORMED,
                              "the row has %zu column%s instead of %zu; correct or delete it, or "
-                             "give --accept-ragged unless a line break has cut a row",
+                             "give --accept-ragged unless it is a footer or a part of a cut row",
                              row.count, row.count == 1 ? "" : "s", s->csv.columns);
     if (found < s->key_template.count)
         return splitter_fail(s, record->line, KHO_EMALFORMED,
@@ -433,7 +446,10 @@ static int check_is_record(struct splitter *s, const struct format_record *recor
     const struct csv_row header = csv_row(&s->csv, s->header, s->header_len);
     const uint64_t bit = UINT64_C(1) << s->columns[0] % 64;
     const bool is_code = csv_is_code(key), is_first = s->first_row.columns == 0;
-    const bool is_odd = !is_code && (s->first_row.codes & bit) != 0 && s->words < FOOTER_ROWS_MAX;
+    const bool is_count = !is_code && isdigit((uint8_t)key[*key == '(']) &&
+                          strlen(key) == record->value_len && (s->first_row.digits & bit) == 0;
+    const bool is_odd =
+        is_count || (!is_code && (s->first_row.codes & bit) != 0 && s->words < FOOTER_ROWS_MAX);
 
     /* Concatenated files repeat the header, perhaps with other columns or in another order. */
     const char *name = s->key_name;
@@ -441,6 +457,7 @@ static int check_is_record(struct splitter *s, const struct format_record *recor
     const size_t same = is_name ? csv_rows_count_same_names(row, header) : 0;
     if (same == s->csv.columns && same > 1) {
         s->repeated_headers++;
+        s->first_row.columns = 0; /* the row below may be a part of this header too */
         return 0;
     }
     if (s->options.force_header || *key == '\0')
@@ -455,25 +472,26 @@ static int check_is_record(struct splitter *s, const struct format_record *recor
                              "import concatenated files one by one, or give --header if all "
                              "further rows are records");
 
-    int rc = 0;
+    const char *doubt = NULL;
     if (is_first || is_odd) {
         struct csv_shape shape = csv_shape_of(row), next;
-        if (is_first ? csv_may_be_header(&shape, NULL, bit)
-                     : csv_may_be_footer(&shape, &s->first_row, bit)) {
-            if ((rc = peek_row(s, &next)) < 0)
-                return rc;
-            rc = is_first ? rc == 1 && csv_may_be_header(&shape, &next, bit) : rc == 0;
-        }
-        s->first_row = is_first && rc == 0 ? shape : s->first_row;
+        const bool is_footer = is_odd && csv_may_be_footer(&shape, &s->first_row, bit);
+        const bool is_header = is_first && csv_may_be_header(&shape, NULL, bit);
+        const int rc = is_footer || is_header ? peek_row(s, &next) : 0;
+        if (rc < 0)
+            return rc;
+        if (rc == 0 ? is_footer : is_header && csv_may_be_header(&shape, &next, bit))
+            doubt = rc == 0 ? "a footer" : "a second row of the header";
+        s->first_row = is_first && doubt == NULL ? shape : s->first_row;
     }
 
     /* Once a code follows a word, words are usual keys. */
     s->words = is_odd ? s->words + 1 : s->words > 0 ? FOOTER_ROWS_MAX : 0;
-    if (rc == 1)
+    if (doubt != NULL)
         return splitter_fail(s, record->line, KHO_EMALFORMED,
                              "the row with the key \"%.60s\" is unlike the records, so it may be "
                              "%s; delete it, or give --header if it is a record",
-                             key, is_first ? "a second row of the header" : "a footer");
+                             key, doubt);
     return 1;
 }
 

@@ -7,6 +7,7 @@
  * lacks the key field, or has a line that is neither a field nor a continuation. */
 #include "client/tools/ops/format/format.h"
 
+#include <ctype.h>
 #include <string.h>
 #include <strings.h>
 
@@ -16,41 +17,25 @@
 
 static bool deb822_scan(struct splitter *s)
 {
-    size_t end, next;
-    while (splitter_line(s, &end, &next)) {
-        const bool blank = format_is_blank(s->bytes + s->scan, s->bytes + end);
-        s->scan = next;
-        if (!blank)
+    for (size_t at, end; splitter_line(s, &at, &end);) {
+        while (at < end && isblank(s->bytes[at]))
+            at++;
+        if (at < end)
             s->value_end = end;
         else if (s->value_end > s->begin ||
                  end - s->begin > s->options.value_max + FORMAT_TERMINATORS_MAX)
             return true;
         else
-            splitter_skip(s, next);
+            splitter_skip(s, s->scan);
     }
     return s->ended && s->value_end > s->begin;
-}
-
-/* Classifies one line of a stanza. Returns 1 for the key field, 0 for another field or a
- * continuation, and KHO_EMALFORMED otherwise. */
-static int match_line(const char *name, const uint8_t *line, const uint8_t *end,
-                      const uint8_t **ret_text)
-{
-    if (format_is_blank(line, line + 1))
-        return 0;
-    const uint8_t *colon = memchr(line, ':', (size_t)(end - line));
-    if (colon == NULL || colon == line)
-        return KHO_EMALFORMED;
-    size_t len = strlen(name);
-    *ret_text = colon + 1;
-    return (size_t)(colon - line) == len && strncasecmp((const char *)line, name, len) == 0;
 }
 
 static int add_key_field(struct splitter *s, struct format_record *record, size_t index)
 {
     const char *name = s->key_template.fields[index];
-    const uint8_t *at = record->value;
-    const uint8_t *stanza_end = at + record->value_len;
+    const size_t name_len = strlen(name);
+    const uint8_t *at = record->value, *stanza_end = at + record->value_len;
     uint64_t line = record->line;
     int found = 0;
 
@@ -61,26 +46,27 @@ static int add_key_field(struct splitter *s, struct format_record *record, size_
         if (next < stanza_end && *end == '\r' && *next == '\n')
             next++;
 
-        const uint8_t *text = NULL;
-        int rc = match_line(name, at, end, &text);
-        if (rc < 0)
-            return splitter_fail(s, line, rc,
+        if (isblank(*at))
+            continue;
+        const uint8_t *colon = memchr(at, ':', (size_t)(end - at));
+        if (colon == NULL || colon == at)
+            return splitter_fail(s, line, KHO_EMALFORMED,
                                  "the line is neither a field (\"Name: text\") nor a continuation "
                                  "(a space, then text); check --format");
-        if (rc == 1 && found == 1)
+        if ((size_t)(colon - at) != name_len || strncasecmp((const char *)at, name, name_len) != 0)
+            continue;
+        if (found == 1)
             return splitter_fail(
                 s, line, KHO_EMALFORMED,
                 "the field %.60s appears twice in this stanza; separate stanzas with an "
                 "empty line",
                 name);
 
-        if (rc == 1) {
-            size_t len = (size_t)(end - text);
-            text = key_field_trim(text, &len);
-            found = splitter_add_key_field(s, record, index, text, len);
-            if (found < 0)
-                return found;
-        }
+        size_t len = (size_t)(end - colon - 1);
+        const uint8_t *text = key_field_trim(colon + 1, &len);
+        found = splitter_add_key_field(s, record, index, text, len);
+        if (found < 0)
+            return found;
     }
 
     s->keyless_len = found == 0 ? record->value_len : 0;

@@ -9,12 +9,7 @@
 
 static bool lines_scan(struct splitter *s)
 {
-    size_t end, next;
-    if (!splitter_line(s, &end, &next))
-        return false;
-    s->value_end = end;
-    s->scan = next;
-    return true;
+    return splitter_line(s, &(size_t){0}, &s->value_end);
 }
 
 static int lines_key(struct splitter *s, struct format_record *record)

@@ -192,13 +192,6 @@ static int choose_decoding(struct format_reader *reader)
     return 0;
 }
 
-static void fail_at_nul(struct format_reader *reader)
-{
-    fail(reader, "the file has a zero byte, so it is binary data, or UTF-16 without a byte order "
-                 "mark; " SAVE_AS_UTF8 ", unpack an archive, or give --encoding UTF-16LE or "
-                 "--encoding binary");
-}
-
 /* Copies buffered bytes and returns their number. In UTF-8 mode it stops at a NUL or at invalid
  * UTF-8, and marks the reader as failed. */
 static size_t copy_buffered(struct format_reader *reader, uint8_t *to)
@@ -213,7 +206,10 @@ static size_t copy_buffered(struct format_reader *reader, uint8_t *to)
 
     /* A few bytes that remain may be the start of a character whose rest has not arrived yet. */
     if (buffered_len(plain) > 0 && from[len] == 0)
-        fail_at_nul(reader);
+        fail(reader,
+             "the file has a zero byte, so it is binary data, or UTF-16 without a byte order "
+             "mark; " SAVE_AS_UTF8 ", unpack an archive, or give --encoding UTF-16LE or "
+             "--encoding binary");
     else if (buffered_len(plain) >= (plain->ended ? 1 : UTF8_CHARACTER_MAX))
         fail(reader,
              "byte 0x%02X at offset %llu is not valid UTF-8; " SAVE_AS_UTF8 ", or name the "
@@ -242,7 +238,11 @@ static size_t convert_buffered(struct format_reader *reader, uint8_t *to, size_t
 
     size_t len = strnlen((const char *)to, space - out_left);
     if (len < space - out_left)
-        fail_at_nul(reader);
+        fail(reader,
+             "the text has a zero character, which bcp writes for an empty string; check "
+             "--encoding, "
+             "or convert the file with: iconv -f %.40s -t UTF-8 | tr -d '\\0'",
+             reader->encoding);
     else if (invalid)
         fail(reader,
              "the bytes at offset %llu are not valid %.40s; the file is truncated or damaged, or "

@@ -54,14 +54,12 @@ void format_reader_init(struct format_reader *reader, const struct splitter_opti
 void format_reader_fini(struct format_reader *reader);
 
 /* Reads the next record. Returns:
- *
  * - 1 and a record that is borrowed until the next call.
  * - 0 at the end of the file.
  * - -EAGAIN if the `read` callback returned that.
  * - -EIO if the rest of the file cannot be read, decompressed or decoded. A record that is
  *   incomplete because of this is never returned.
  * - An error of splitter_next().
- *
  * After -EIO or -EINVAL, the next call returns 0. */
 int format_reader_next(struct format_reader *reader, struct format_record *ret_record);
 

@@ -7,7 +7,7 @@
     "if the file has no header"
 #define RAGGED(line, found, wanted)                                                                \
     "!f:" line ": the row has " found " instead of " wanted "; correct or delete it, or give "     \
-    "--accept-ragged unless a line break has cut a row|"
+    "--accept-ragged unless it is a footer or a part of a cut row|"
 #define JOINED(line)                                                                               \
     "!f:" line ": quotes join several complete rows into the one that begins here; give "          \
     "--no-quotes if they are ordinary characters, or --accept-multiline if a field has several "   \
@@ -28,9 +28,10 @@
     "!f:1: the first field has the byte " byte                                                     \
     ", which may be a part of the delimiter; give the whole delimiter, as in --delimiter ';', or " \
     "--delimiter none if the file has one column|"
-#define BACKSLASH                                                                                  \
-    "!f:1: the row has a backslash in its key or at its end; give --backslash-escapes if it "      \
-    "begins an escape, as in the exports of MySQL, or --literal if it is text|"
+#define BACKSLASH(line)                                                                            \
+    "!f:" line ": the row has a backslash in its key or at the end of a field; give "              \
+    "--backslash-escapes if it begins an escape, as in the exports of MySQL, --unmark "            \
+    "if kho 0.6.0 has exported the file, or else --literal|"
 #define MAY_BE_ESCAPED(line)                                                                       \
     "!f:" line ": the row that begins here is malformed, and it or the row above has a "           \
     "backslash; give --backslash-escapes if that begins an escape, as in the exports "             \
@@ -149,8 +150,14 @@ static void test_backslashes(void **state)
 {
     (void)state;
     struct splitter_options options = {.no_header = true};
-    expect_csv(options, "1,a\\\nb\n", BACKSLASH);
-    expect_csv(options, "a\\\\b,c\n", BACKSLASH);
+    expect_csv(options, "1,a\\\nb\n", BACKSLASH("1"));
+    expect_csv(options, "a\\\\b,c\n", BACKSLASH("1"));
+    expect_csv((struct splitter_options){.no_header = true, .key_field = "2"}, "Tổ 5\\, Huế,1\n",
+               BACKSLASH("1"));
+    expect(&format_tsv, NULL, "id\ta\nHN\\\\an\tx\n", BACKSLASH("2"));
+    expect(&format_tsv, NULL, "id\ta\nHN\\an\t\\\\\n", "HN\\an@2=HN\\an\t\\\\|");
+    expect_csv((struct splitter_options){.no_header = true, .bare_marks = true}, "a\\b,'=A1\n",
+               "a\\b@1=a\\b,=A1|");
     expect_csv(options, "1,\"a \\\"b\\\" c\"\n", MAY_BE_ESCAPED("1"));
     expect(&format_csv, NULL, "id,a\n1,a\\\nb\n", "1@2=1,a\\|" MAY_BE_ESCAPED("3"));
     expect_csv((struct splitter_options){.no_header = true, .literal = true}, "a\\b,C:\\\n",
@@ -228,7 +235,13 @@ static void test_second_header(void **state)
     expect(&format_csv, NULL, "id,name\n#adm1,#name\nk,An\n", SECOND_ROW("#adm1") "k@3=k,An|");
     expect(&format_csv, NULL, "id,n\n(1),(2)\n1,5\n", SECOND_ROW("(1)") "1@3=1,5|");
     expect(&format_csv, NULL, "id,a,b,c\nA,1,2,3=1+2\n1,2,3,5\n", SECOND_ROW("A") "1@3=1,2,3,5|");
+    expect(&format_csv, NULL, "id,name\nCode,Name\nNV1,An\n", SECOND_ROW("Code") "NV1@3=NV1,An|");
+    expect(&format_csv, NULL, "id,name\nCODE,NAME\nNV1,An\n", SECOND_ROW("CODE") "NV1@3=NV1,An|");
+    expect(&format_csv, NULL, "id,name\nMã,Tên\nNV1,An\n", SECOND_ROW("Mã") "NV1@3=NV1,An|");
+    expect(&format_csv, NULL, "id,a\n1,x\nid,a\n--,-\n2,y\n",
+           "1@2=1,x|" UNLIKE("4", "--", "a second row of the header") "2@5=2,y|");
 
+    expect(&format_csv, NULL, "id,name\nadmin,Root\nu1,An\n", "admin@2=admin,Root|u1@3=u1,An|");
     expect(&format_csv, NULL, "id,a,b\n1,2,3\n4,5,6\n", "1@2=1,2,3|4@3=4,5,6|");
     expect(&format_csv, NULL, "id,name\nNO,Norway\nNO-03,Oslo\n",
            "NO@2=NO,Norway|NO-03@3=NO-03,Oslo|");
@@ -246,7 +259,14 @@ static void test_footer(void **state)
     expect(&format_csv, NULL, "id,sum\n1,5\n(1 row),\n", "1@2=1,5|" FOOTER("3", "(1 row)"));
     expect(&format_csv, NULL, "id,a\n1,x\nCộng,1 người\nNgười lập,",
            "1@2=1,x|Cộng@3=Cộng,1 người|" FOOTER("4", "Người lập"));
+    expect(&format_csv, NULL, "id\nan\n\n(1 rows affected)\n",
+           "an@2=an|" FOOTER("4", "(1 rows affected)"));
+    expect_csv((struct splitter_options){.csv.allow_ragged = true}, "id,a\nan,x\n1 row selected.\n",
+               "an@2=an,x|" FOOTER("3", "1 row selected."));
+    expect(&format_csv, NULL, "id,a\n1,x\nid,a\nsum,1\n", "1@2=1,x|" FOOTER("4", "sum"));
 
+    expect(&format_csv, NULL, "id\n1 Le Loi\n2 Le Loi\n",
+           "1 Le Loi@2=1 Le Loi|2 Le Loi@3=2 Le Loi|");
     expect(&format_csv, NULL, "id,v\n001,5\n001/tax 2,5\n", "001@2=001,5|001/tax 2@3=001/tax 2,5|");
     expect(&format_csv, NULL, "id,name\n1,An\ntotal,Root\n", "1@2=1,An|total@3=total,Root|");
     expect(&format_csv, NULL, "id,v\nk1,5\nsum,5\nk2,5\ntotal,5\n",

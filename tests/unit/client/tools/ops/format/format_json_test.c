@@ -182,7 +182,7 @@ static void test_key_templates(void **state)
            "!f:4: the key's field \"id\" contains '/', which also ends it in --key; correct the "
            "record, or choose another character|"
            "!f:5: the row has 1 column instead of 2; correct or delete it, or give --accept-ragged "
-           "unless a line break has cut a row|");
+           "unless it is a footer or a part of a cut row|");
 }
 
 int main(void)

@@ -123,6 +123,9 @@ static void test_invalid_text(void **state)
            "1=1,a|!f:3: the file has a zero byte, so it is binary data, or UTF-16 without a byte "
            "order mark; save a spreadsheet or a workbook as \"CSV UTF-8\", unpack an archive, or "
            "give --encoding UTF-16LE or --encoding binary|");
+    expect(LITERAL("\xFF\xFEi\0d\0\n\0\0\0"), NULL,
+           "!f:2: the text has a zero character, which bcp writes for an empty string; check "
+           "--encoding, or convert the file with: iconv -f UTF-16LE -t UTF-8 | tr -d '\\0'|");
     struct file cut = encode("\uFEFFid,name\n1,a\n2,b", "UTF-16LE");
     cut.len--;
     expect(cut, NULL,
