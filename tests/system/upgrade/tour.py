@@ -258,6 +258,7 @@ class Tour:
             kho restore {BACKUP} --plan --cluster {self.nodes["m"].address}
             kho restore {BACKUP} people --point 1 --as earlier --plan
             kho restore {BACKUP} people --at {since} --as earlier --yes -> any
+            kho restore {BACKUP} people --as earlier --plan -> any
             kho grant add registry earlier read --purpose registration --until 1y
             kho restore {BACKUP} people 3/name --point 1 --yes
             kho restore {BACKUP} drafts --take-over --yes""")
