@@ -170,3 +170,11 @@ def test_a_service_needs_no_grant_on_the_headers_and_no_export_hides_that(cluste
     cluster.kho("grant", "rm", cluster.SERVICE, "people")
     assert b"has stored other columns in people" in cluster.kho(*export).err
     assert cluster.kho(*export, "--columns", "id,a,b").err == b""
+
+
+def test_an_export_without_a_saved_header_finds_the_key_in_its_rows(cluster):
+    cluster.kho("collection", "create", "unsaved")
+    cluster.kho("put", "unsaved", "001", "An;2,5;001")
+    assert cluster.kho("export", "unsaved", "--format", "csv").out == b"column1;column2;column3\nAn;2,5;001\n"
+    cluster.kho("put", "unsaved", "002", "002;2,5;Vu")
+    assert "does not have its key in column" in cluster.kho("export", "unsaved", "--format", "csv", expect=FAILED).text

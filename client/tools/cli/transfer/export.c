@@ -123,7 +123,7 @@ static const struct option_spec export_options[] = {
     {"columns", "ROW", "CSV: the header row (default: as imported, or else column1,column2,...)."},
     {"delimiter", "TEXT",
      "CSV: the delimiter that the stored rows use, if no import has recorded one (default: "
-     "comma)."},
+     "the first row's, or comma with --columns or --key)."},
     {"accept-ragged", NULL, "CSV: accept rows with more or fewer columns than the header."},
     {"literal", NULL,
      "CSV: write the exact bytes, even of cells that a spreadsheet would run as formulas. Import "

@@ -320,7 +320,7 @@ static int check_delimiter(struct splitter *s, const struct format_record *recor
     const uint8_t *at = first.text == first.begin
                             ? first.begin
                             : memchr(first.text, '"', (size_t)(first.end - first.text));
-    for (; at != NULL && at < first.end; at++)
+    for (; at != NULL && at < first.end; at += 1 + (s->csv.backslashes && *at == '\\'))
         if (is_whole ? *at < 0x80 && !isalnum(*at) && strchr("-_./@+\"", *at) == NULL
                      : is_assumed && *s->csv.delimiter != '\t' &&
                            (*at < ' ' || strchr(",;|^~", *at) != NULL))

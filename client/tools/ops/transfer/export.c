@@ -36,6 +36,7 @@ struct exporting {
     struct connection *connection;
     struct splitter_options validation;
     struct csv_layout layout; /* what to write for csv and tsv */
+    const char *delimiters;   /* if there is no layout, those that find_key_column() may try */
     int status;               /* the first error of a page */
     uint64_t dataset;         /* for the format "records" */
     uint32_t call_counter;    /* all lanes start with it */
@@ -236,11 +237,38 @@ static void omit_record(struct export_lane *own, const struct kho_result *result
     report_record(own, result, cause);
 }
 
+/* Without a layout, the first row shows its delimiter and the key's column, because it must contain
+ * its key. Every further row is checked against them. Such an export has only one lane. */
+static void find_key_column(struct export_lane *own, const struct format_record *record)
+{
+    struct exporting *ex = own->ex;
+    struct csv_dialect dialect = ex->validation.csv;
+    uint8_t buffer[KHO_KEY_MAX + 1];
+
+    for (const char *at = ex->delimiters; *at != '\0'; at++) {
+        *dialect.delimiter = *at;
+        struct csv_row row = csv_row(&dialect, record->value, record->value_len);
+        while (csv_row_next(&row)) {
+            const char *text = csv_row_name(&row, buffer);
+            if (!kho_bytes_equal(text, strlen(text), record->key, record->key_len))
+                continue;
+
+            snprintf(ex->layout.key, sizeof ex->layout.key, "%zu", row.count);
+            own->validator.options.key_field = ex->validation.key_field = ex->layout.key;
+            own->validator.options.csv = ex->validation.csv = ex->layout.dialect = dialect;
+            return;
+        }
+    }
+}
+
 static enum format_fit check_record(struct export_lane *own, const struct format_record *record)
 {
     struct splitter *validator = &own->validator;
     if (own->ex->format == &format_records)
         return FORMAT_FITS; /* It can hold any bytes. */
+
+    if (own->ex->delimiters != NULL && validator->options.csv.columns == 0)
+        find_key_column(own, record);
 
     /* A literal export also has the rows that only --literal or --no-quotes reads back. */
     enum format_fit fit = format_fit(validator, record);
@@ -619,8 +647,8 @@ static void explain_header(const struct exporting *ex, int status)
     if (status == KHO_EDENIED)
         ops_warn(observer,
                  "note: the columns are only numbered, because the saved header needs the right "
-                 "'read' on " LAYOUT_COLLECTION "; give --columns ROW to name them, and --key and "
-                 "--delimiter unless the key is the first of fields that commas separate");
+                 "'read' on " LAYOUT_COLLECTION
+                 "; name them with --columns ROW, and give --key and --delimiter with that");
     else if (*ex->layout.dialect.delimiter == '\0' && inherited)
         ops_warn(
             observer,
@@ -667,6 +695,9 @@ static int prepare_csv(struct exporting *ex, struct splitter_options *validator,
     if (*wanted == '\0' && ex->format == &format_tsv)
         wanted = "\t";
     if (*layout->dialect.delimiter == '\0') {
+        /* The comma is first, because it is the default if the whole row is the key. */
+        if (header == NULL && validator->key_field == NULL && strlen(wanted) <= 1)
+            ex->delimiters = *wanted != '\0' ? wanted : "," CSV_DELIMITERS;
         snprintf(layout->dialect.delimiter, CSV_DELIMITER_SIZE, "%s",
                  *wanted != '\0' ? wanted : ",");
     } else if (*wanted != '\0' && strcmp(wanted, layout->dialect.delimiter) != 0) {

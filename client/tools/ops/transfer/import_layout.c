@@ -123,7 +123,8 @@ int csv_layout_save(struct connection *connection, const struct csv_layout_chang
     if (rc == KHO_EDENIED && !differs) {
         ops_warn(observer,
                  "note: the header is not saved, because that needs the right 'write' "
-                 "on " LAYOUT_COLLECTION "; a CSV export of %s needs --columns HEADER --key %s "
+                 "on " LAYOUT_COLLECTION
+                 "; for its names, a CSV export of %s needs --columns HEADER --key %s "
                  "--delimiter %s",
                  change->collection, shell_word(change->layout.key).text,
                  shell_word(csv_delimiter_name(change->layout.dialect.delimiter)).text);

@@ -164,6 +164,7 @@ static void test_backslashes(void **state)
                "a\\b@1=a\\b,C:\\|");
 
     options.csv.backslashes = true;
+    expect_csv(options, "a\\,b,c\n", "a,b@1=a\\,b,c|");
     expect_csv(options, "1,a\r\\\nb\\,c\\\\\n\"\\\"2\\\"\",\"\\\\\"\r\na\\tb\\\\c,\\N\n",
                "1@1=1,a\r\\\nb\\,c\\\\|\"2\"@4=\"\\\"2\\\"\",\"\\\\\"|a\tb\\c@5=a\\tb\\\\c,\\N|");
 }
