@@ -113,6 +113,11 @@ def test_only_a_file_that_is_empty_or_says_so_may_have_no_records(cluster):
     assert read("none.json") == b"[]\n"
 
 
+def has_only_header_note(result):
+    """An export from a secured cluster says where its header comes from."""
+    return result.err.startswith(b"kho: note: the header is that of the last import") and result.err.count(b"\n") == 1
+
+
 def test_compressed_utf16_keeps_its_header_delimiter_and_key_column_across_round_trips(cluster):
     text = 'tên;"mã; số"\r"Bình\rAn";001\r'
     wide = ("\ufeff" + text).encode("utf-16-be")
@@ -120,7 +125,7 @@ def test_compressed_utf16_keeps_its_header_delimiter_and_key_column_across_round
     result = cluster.kho("import", "people", packed, "--key", "mã; số", "--create")
     assert (result.err, records(cluster, "people")) == (b"", {"001": '"Bình\rAn";001'})
     cluster.kho("collection", "rename", "people", "renamed")
-    assert cluster.kho("export", "renamed", path("people.csv")).err == b""
+    assert has_only_header_note(cluster.kho("export", "renamed", path("people.csv")))
     assert read("people.csv").decode() == '\ufefftên;"mã; số"\n"Bình\rAn";001\n'
     cluster.kho("import", "again", path("people.csv"), "--key", "2", "--header", "--create")
     assert records(cluster, "again") == records(cluster, "renamed")
@@ -139,7 +144,7 @@ def test_padded_csv_is_stored_unaltered_and_is_not_exported_as_json(cluster):
     cluster.kho("import", "padded", write("padded.csv", b"id, name\n1, Bo\n"), "--key", "name",
                 "--create")
     assert records(cluster, "padded") == {"Bo": "1, Bo"}
-    assert cluster.kho("export", "padded", "--format", "csv").err == b""
+    assert has_only_header_note(cluster.kho("export", "padded", "--format", "csv"))
     result = cluster.kho("export", "padded", path("padded.json"), expect=6)
     assert "does not convert values; use --format csv" in result.text, \
         "an export of CSV rows as JSON names the right format: %s" % result
