@@ -285,6 +285,19 @@ def test_an_open_compressor_or_archive_fails_the_commit(site, wrap):
     assert reopen(site).read() != b"previous"
 
 
+def test_an_open_tar_stream_is_told_from_a_closed_compressor_whatever_the_size(site):
+    with create(site) as file, zstd.open(file, "wb"):
+        pass
+    assert reopen(site).read() == b""
+
+    with pytest.raises(kho.Error, match="ECANCELED.*tarfile.*is still open"), create(site) as file:
+        file.write(b"header")
+        archive = with_member(tarfile.open(fileobj=file, mode="w|"))
+    with pytest.raises(ValueError):
+        archive.close()
+    assert reopen(site).read() == b""
+
+
 def test_listing_a_tar_fetches_each_chunk_once(site):
     with create(site) as file, tarfile.open(fileobj=file, mode="w") as archive:
         for number in range(60):

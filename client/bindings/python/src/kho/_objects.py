@@ -280,7 +280,7 @@ class ObjectWriter(io.BufferedIOBase):
         """
         try:
             if not self._ended:
-                self._compressors.require_closed(self._size)
+                self._compressors.require_closed()
                 self._buffers.require_empty()
             self.info = self._handle.describe(library().kho_object_commit)
         finally:

@@ -35,27 +35,26 @@ class Compressors:
 
     def __init__(self) -> None:
         self._seen: weakref.WeakSet[object] = weakref.WeakSet()
-        self._opening: object = None  # the module of a function such as open()
+        # A tar stream shows itself only once it has a whole block to write.
+        self._awaits_tar_stream = False
 
     def note(self, caller: FrameType | None) -> None:
         """Remember the wrapper, if any, that has examined or written the file."""
         if caller and _writes_an_end(module := caller.f_globals.get("__name__")):
             if (wrapper := caller.f_locals.get("self")) is not None:
                 self._seen.add(wrapper)
-            else:
-                self._opening = module
+            self._awaits_tar_stream = wrapper is None and module == "tarfile"
 
-    def require_closed(self, size: int) -> None:
-        """Raise ECANCELED if the file, of `size` bytes, would lack its end."""
+    def require_closed(self) -> None:
+        """Raise ECANCELED if the file would lack its end."""
         for wrapper in self._seen:
             # A ZipFile has no attribute `closed`, but drops its file.
             if not getattr(wrapper, "closed", getattr(wrapper, "fp", None) is None):
                 kind = type(wrapper)
                 raise _still_open(f"{kind.__module__}.{kind.__name__}")
 
-        # A tar stream shows itself only once it has a whole block to write.
-        if self._opening and size == 0:
-            raise _still_open(f"stream of {self._opening}")
+        if self._awaits_tar_stream:
+            raise _still_open("stream of tarfile")
 
 
 def _call_of(caller: FrameType | None) -> object:
