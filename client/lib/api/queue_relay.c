@@ -152,8 +152,8 @@ static void ticket_end(struct queue_relay *relay, struct ticket *ticket, int sta
 }
 
 /* Takes a write back from the relay, and stores the results that it has if it ends now. A record
- * that is not in doubt gets `status`. */
-static void write_revoke(struct queue_relay *relay, struct ticket *ticket, int status,
+ * that is not in doubt gets `status`. Returns true if the relay has proposed any record. */
+static bool write_revoke(struct queue_relay *relay, struct ticket *ticket, int status,
                          const char *detail)
 {
     const struct kho_request *request = &ticket->request;
@@ -196,6 +196,7 @@ static void write_revoke(struct queue_relay *relay, struct ticket *ticket, int s
         relay->written_id = kho_max(relay->written_id, ticket->call);
         relay->lost_id = kho_max(relay->lost_id, ticket->call);
     }
+    return proposed;
 }
 
 /* Ends a write with the results of write_revoke(). */
@@ -782,10 +783,11 @@ static void ticket_recover(struct queue_relay *relay, struct ticket *ticket)
     }
 
     /* A repeated write must not overwrite a later one, but presenting a token is always safe. */
-    write_revoke(relay, ticket, status, detail_lost);
+    bool is_proposed = write_revoke(relay, ticket, status, detail_lost);
+    bool is_passed = relay->written_id > ticket->call;
     bool resolves = (request->flags & KHO_REQUEST_RESOLVE) != 0 && !relay->closing &&
                     ticket->completion.records->outcome == KHO_IN_DOUBT;
-    if (is_cancelled || (ticket->call <= relay->written_id && !resolves))
+    if (is_cancelled || ((is_proposed || is_passed) && !resolves))
         write_end(relay, ticket);
     else if (resolves)
         write_resolve(ticket);

@@ -1,13 +1,16 @@
 """No batch exceeds its worker's budget in the host relay. A large one runs in parts, which its caller cannot tell."""
 
 import asyncio
+import os
 import re
+import signal
 from pathlib import Path
 
 import pytest
 
 import raw_objects
-from harness import pause
+from harness import pause, start_subprocess, wait_for
+from relay_workers import program, relay_of
 
 pytestmark = [pytest.mark.unsanitized, pytest.mark.usefixtures("no_stalls")]
 
@@ -64,6 +67,27 @@ def test_later_delete_passes_no_part_of_a_put(connect, collection, falls_back):
 
     records = {b"%d" % number: value_of(number, 10 * MIB) for number in range(7)}
     asyncio.run(story())
+
+
+def test_later_part_that_a_stopped_relay_has_not_proposed_is_repeated(connect, cluster, collection):
+    """The worker is stopped while the first part ends, so it sends the second one to a stopped relay."""
+    observer = connect()
+    pids = [node["pid"] for node in cluster.local_status().values()]
+    pause(*pids)
+    try:
+        worker = start_subprocess(program(
+            f"client.put_batch('{collection}', {{str(number): bytes(10 << 20) for number in range(4)}})"))
+        wait_for("the relay has the first part", lambda: observer.counters()["inflight_bytes"] > 0)
+        pause(worker.pid)
+    finally:
+        for pid in pids:
+            os.kill(pid, signal.SIGCONT)
+    wait_for("the first part has ended", lambda: observer.counters()["put.applied"] == 3)
+
+    pause(relay_of(observer))
+    worker.send_signal(signal.SIGCONT)
+    assert worker.wait() == 0
+    assert connect(relay="off").get(collection, "3") == bytes(10 * MIB)
 
 
 def test_failure_of_a_later_part_hides_no_earlier_result(connect, collection):
