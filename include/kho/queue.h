@@ -48,7 +48,9 @@
  * - A batch with more than 32 MiB of values runs in parts, one after another, and later writes wait
  *   for its last part. A get waits while the queue's earlier gets may return 64 MiB. If a value is
  *   much longer than those that the queue has read last, the nodes may have to send it twice.
+ *   A page of a scan or a feed does not count, because it may have to wait for a long time.
  * - The counters and the events are those of the shared client.
+ * - The first call that the nodes serve sets cluster_id, for all later relays and a fallback.
  * - A flush also waits for the other queues' earlier writes, and can fail because of them.
  * - Closing does not wait for lagging replicas, because the relay goes on sending to them.
  * - If the relay is late, a request ends about 100 ms after its deadline or its cancellation.

@@ -454,7 +454,7 @@ int options_export(const struct kho_options *options, struct relay_settings *ret
         if (is_relative && getcwd(base, sizeof base) == NULL)
             return -errno;
 
-        size_t room = sizeof ret->pairs - 2 - ret->len;
+        size_t room = sizeof ret->pairs - 2 - RELAY_CLUSTER_PAIR_SIZE - ret->len;
         size_t len = (size_t)snprintf(ret->pairs + ret->len, room, "%s%c%s%s%s", OPTIONS[i].name,
                                       '\0', base, is_relative ? "/" : "", value);
         if (len >= room)

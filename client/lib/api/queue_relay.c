@@ -77,6 +77,9 @@ struct queue_relay {
     bool closing;
     int failure; /* if it is not 0, the thread must fall back, and `uplink.detail` says why */
     bool has_fallen_back;
+    /* The option cluster_id, or the cluster that has served this worker, or zero. Like a client of
+     * its own, the worker never uses another. */
+    struct kho_id cluster;
     struct queue unsent, sent, ended; /* tickets, in the order of their ids, except for `ended` */
     struct queue scans;
     uint64_t due_ns;     /* the thread looks for overdue tickets at this time */
@@ -587,6 +590,11 @@ static bool frame_handle(struct queue_relay *relay, struct frame *frame)
         return false;
     }
 
+    if (kho_id_is_zero(&relay->cluster) && !kho_id_is_zero(&message->cluster)) {
+        relay->cluster = message->cluster;
+        uplink_require_cluster(&relay->uplink, &relay->cluster);
+    }
+
     if (operation_has_scan(completion.operation)) {
         scan_receive(relay, message->id, &completion);
         return true;
@@ -845,6 +853,7 @@ static void fall_back(struct queue_relay *relay)
 
     struct client_options options;
     int error = options_resolve(relay->options, &options);
+    options.cluster_id = relay->cluster.bytes;
     if (error == 0)
         error = queue_thread_start(q, &options);
     if (error == 0) {
@@ -994,6 +1003,8 @@ int queue_relay_start(struct kho_queue *q, const struct kho_options *options,
     }
     if (resolved->certs != NULL)
         strcpy(relay->uplink.certs, resolved->certs->directory);
+    if (resolved->cluster_id != NULL)
+        memcpy(relay->cluster.bytes, resolved->cluster_id, sizeof relay->cluster.bytes);
     q->bytes_max = kho_min(q->bytes_max, WORKER_BYTES_MAX);
 
     relay->options = options_copy(options);

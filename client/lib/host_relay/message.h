@@ -30,7 +30,8 @@ struct worker_message {
 };
 
 struct relay_message {
-    uint64_t id; /* 0 for an event */
+    uint64_t id;           /* 0 for an event */
+    struct kho_id cluster; /* the one whose nodes have served this worker, or zero */
     struct kho_completion completion;
 };
 

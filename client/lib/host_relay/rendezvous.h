@@ -27,6 +27,8 @@
 #include <sys/types.h>
 
 enum { DIGEST_SIZE = 32, RELAY_SETTINGS_MAX = 32 << 10, RELAY_DETAIL_SIZE = 1024 };
+/* The settings keep this much room for the option cluster_id (uplink_require_cluster()). */
+enum { RELAY_CLUSTER_PAIR_SIZE = sizeof "cluster_id" + 32 + 1 };
 enum { PASSED_CHANNEL, PASSED_BOARD, PASSED_BELL, PASSED_COUNT };
 
 /* The options of an identity, as pairs of a name and a value, each with its terminator. */

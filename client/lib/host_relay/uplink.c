@@ -139,6 +139,22 @@ void uplink_close(struct uplink *uplink)
     uplink->retry_ns = os_now().mono_ns + RETRY_NS * kho_max(uplink->attempts, 1);
 }
 
+void uplink_require_cluster(struct uplink *uplink, const struct kho_id *cluster)
+{
+    char pair[RELAY_CLUSTER_PAIR_SIZE] = "cluster_id";
+    char *digits = pair + strlen(pair) + 1;
+    for (size_t i = 0; i < sizeof cluster->bytes; i++)
+        snprintf(digits + 2 * i, 3, "%02x", cluster->bytes[i]);
+
+    /* The pair comes first, because the passwords must stay last. */
+    struct relay_settings *settings = &uplink->order.settings;
+    KHO_ASSERT(settings->len + sizeof pair <= sizeof settings->pairs - 2);
+    memmove(settings->pairs + sizeof pair, settings->pairs, settings->len);
+    memcpy(settings->pairs, pair, sizeof pair);
+    settings->len += sizeof pair;
+    settings->public_len += sizeof pair;
+}
+
 /* Ends the attempts with an explanation, and returns `error`. */
 static int fail(struct uplink *uplink, int error, const char *detail)
 {

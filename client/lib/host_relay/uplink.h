@@ -49,6 +49,10 @@ void uplink_fini(struct uplink *uplink);
 /* Closes the connection, if any, and returns to UPLINK_DOWN. */
 void uplink_close(struct uplink *uplink);
 
+/* Adds the option cluster_id to `order.settings`, which must not have it. The next relay is then
+ * one that serves only `cluster`. */
+void uplink_require_cluster(struct uplink *uplink, const struct kho_id *cluster);
+
 /* Takes the next step towards UPLINK_UP. Returns 0, even if an attempt has failed that is worth
  * repeating. Returns an error, and sets `detail`, if no relay can be started or used. */
 int uplink_advance(struct uplink *uplink, const struct kho_heap *heap);

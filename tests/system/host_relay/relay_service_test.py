@@ -17,6 +17,13 @@ pytestmark = [pytest.mark.unsanitized, pytest.mark.usefixtures("no_stalls")]
 kho = raw_objects.binding()
 
 
+def replace(clusters, old):
+    """Creates another cluster at the same addresses."""
+    for member in old:
+        member.kill()
+    clusters.of([clusters.member(member.name, member.address, data=member.data + ".new") for member in old])
+
+
 # --- One service ---
 
 def test_job_with_other_limits_shares_no_relay_with_a_service(connect):
@@ -91,9 +98,7 @@ def test_only_new_workers_use_a_cluster_that_has_replaced_the_old_one(connect, c
     relay = relay_of(veteran)
     name = socket_name(relay)
 
-    for member in old:
-        member.kill()
-    clusters.of([clusters.member(member.name, member.address, data=member.data + ".new") for member in old])
+    replace(clusters, old)
 
     def is_refused(call, *args):
         return "belongs to another cluster" in str(error_of(call, "records", *args))
@@ -111,6 +116,26 @@ def test_only_new_workers_use_a_cluster_that_has_replaced_the_old_one(connect, c
 
 
 # --- A new relay ---
+
+@pytest.mark.parametrize("falls_back", [False, True])
+def test_worker_stays_with_its_cluster_after_its_relay_has_died(connect, clusters, host_relays, falls_back):
+    del os.environ["KHO_CERTS"], os.environ["KHO_CLUSTER"]
+    old, link = clusters.loopback(), Path(path("kho-relay"))
+    link.symlink_to(f"{BIN}/../lib/kho/kho-relay")
+    options = {"cluster": old.seeds(), "certs": old.service}
+    veteran = connect(**options, relay=str(link))
+    veteran.put("records", "key", "old")
+
+    replace(clusters, old)
+    if falls_back:
+        link.unlink()
+    host_relays.kill()
+    restarted = connect(**options)
+    for call, *args in (veteran.get, "key"), (veteran.put, "key", "old"):
+        assert "another cluster" in str(error_of(call, "records", *args))
+    assert has_fallen_back(veteran) == falls_back
+    assert restarted.get("records", "key") is None
+
 
 @pytest.mark.parametrize("falls_back", [False, True])
 def test_upload_continues_although_the_next_client_has_no_map_yet(connect, host_relays, cluster, falls_back):

@@ -58,7 +58,7 @@ struct worker {
     struct queue held_gets; /* those that wait for the budget */
     uint64_t call_count, call_bytes; /* of both lists */
     uint64_t get_bytes;              /* what the gets among `calls` may return */
-    bool knows_cluster;              /* the nodes have served one of its calls */
+    struct kho_id cluster; /* from its options, or whose nodes have served it; zero until then */
     /* The client reports an abandoned write to only one flush, so each worker has its own count. */
     uint64_t writes, flushed_writes, abandoned_reported;
 };
@@ -78,6 +78,7 @@ struct relayed_call {
 struct server {
     struct kho_queue *queue;
     struct identity identity;
+    struct kho_id required_cluster; /* the option cluster_id, or zero */
     struct board *board;
     int listener; /* -1 once the server admits no more workers */
     int board_fd, bell, signals;
@@ -221,17 +222,21 @@ static bool operation_needs_nodes(int operation)
 static void cluster_check(struct worker *worker, const struct kho_completion *completion)
 {
     int status = completion->status > 0 ? completion->records[0].status : completion->status;
-    if (worker->knows_cluster && status != KHO_EUNAVAILABLE && status != KHO_ECLUSTER)
+    bool knows_cluster = !kho_id_is_zero(&worker->cluster);
+    if (worker->channel.memory == NULL)
         return;
-    if (status == 0 || status == KHO_ENOTFOUND) {
-        worker->knows_cluster = operation_needs_nodes(completion->operation);
+    if (knows_cluster && status != KHO_EUNAVAILABLE && status != KHO_ECLUSTER)
+        return;
+    if (status == 0 || status == KHO_ENOTFOUND || status == KHO_ECHANGED) {
+        if (operation_needs_nodes(completion->operation))
+            worker->cluster = worker->server->queue->thread.client->core->cluster;
         return;
     }
 
-    if (worker->channel.memory == NULL || !cluster_is_replaced(nodes_count(worker->server)))
+    if (!cluster_is_replaced(nodes_count(worker->server)))
         return;
     server_retire(worker->server);
-    if (!worker->knows_cluster)
+    if (!knows_cluster)
         worker_close(worker);
 }
 
@@ -317,7 +322,8 @@ static void call_respond(struct relayed_call *call, struct kho_completion *compl
     /* A failure to send closes the worker, which must not find this call any more. */
     queue_remove(&call->link);
     completion->tag = call->tag;
-    worker_send(worker, &(struct relay_message){.id = call->id, .completion = *completion});
+    worker_send(worker, &(struct relay_message){
+                            .id = call->id, .cluster = worker->cluster, .completion = *completion});
 
     KHO_ASSERT(worker->call_count > 0 && worker->get_bytes >= call->get_bytes);
     worker->get_bytes -= call->get_bytes;
@@ -732,6 +738,7 @@ static void on_listener(uv_poll_t *poll, int status, int events)
     worker->server = server;
     worker->fd = fd;
     worker->serial = ++server->serial;
+    worker->cluster = server->required_cluster;
     queue_init(&worker->calls);
     queue_init(&worker->held_gets);
     while (server->workers[worker->index] != NULL)
@@ -806,6 +813,7 @@ static int server_start(struct server *server)
     uv_poll_start(&server->signal_poll, UV_READABLE, on_signal);
     uv_timer_start(&server->idle_timer, on_idle_timer, server->idle_ms, 0);
     server->queue->thread.client->core->may_propose = may_propose;
+    server->required_cluster = server->queue->thread.client->core->cluster;
     return 0;
 }
 
