@@ -55,14 +55,15 @@
  * - Closing does not wait for lagging replicas, because the relay goes on sending to them.
  * - If the relay is late, a request ends about 100 ms after its deadline or its cancellation.
  * - If the relay dies, a write that it has proposed ends in doubt, with its token. Other requests
- *   are repeated in a new relay, except for these, which fail with KHO_EUNAVAILABLE: an erasure,
- *   the creation of a collection, a write that a later one has passed, and the first flush that
- *   covers earlier writes. A feed continues, but all further pages of a scan fail with -ESTALE.
+ *   are repeated in a new relay, except for these, which fail with KHO_EUNAVAILABLE: an erasure
+ *   that has begun, the creation of a collection, a write that a later one has passed, and the
+ *   first flush that covers earlier writes. A feed continues, but all further pages of a scan fail
+ *   with -ESTALE.
  * - If no relay works, the queue falls back to a client of its own until it closes, and reports the
  *   event relay_not_shared. It waits for a new relay for a quarter of a request's time, between
  *   250 ms and 4 s. It leaves a relay that then does not run for a further second, once the
- *   deadlines of its erasures have passed. It also falls back if a request has outlived four
- *   relays. The requests in flight fare as after a death (R19). */
+ *   deadlines of the erasures that it has begun have passed. It also falls back if a request has
+ *   outlived four relays. The requests in flight fare as after a death (R19). */
 #ifndef KHO_QUEUE_H
 #define KHO_QUEUE_H
 

@@ -7,8 +7,8 @@
  *
  * The key is one register with a promise, because ballots.c covers the replicas. A client works on
  * its writes in order. A proposal that it has sent can arrive after its death. An erasure is a
- * write that has no slot in the journal. A retry with a token is no step, because it stores nothing
- * above the version that the token names (R8).
+ * write that can be revoked only until it has begun. A retry with a token is no step, because it
+ * stores nothing above the version that the token names (R8).
  *
  * The implementation is in client/lib/api/queue_relay.c and client/lib/host_relay/. */
 #include "tests/model/engine/models.h"
@@ -18,7 +18,7 @@
 enum { WRITES = 3, BALLOTS_MAX = 5 };
 enum client { FIRST_RELAY, SECOND_RELAY, OWN_CLIENT, CLIENTS };
 enum ticket { UNSENT, SENT, APPLIED, NOT_APPLIED, IN_DOUBT };
-enum call_step { NO_CALL, PREPARING, NOTING, PROPOSING, STORED, FAILED };
+enum call_step { NO_CALL, QUEUED, PREPARING, NOTING, PROPOSING, STORED, FAILED };
 
 enum relay_clause { NOTES, REVOKES, ONCE, PASSED, OLDEST_FIRST, DEADLINE, AWAITS_ERASURE };
 
@@ -74,6 +74,14 @@ static void relay_begin(void *state, const void *bounds)
 
 /* --- The clients ------------------------------------------------------------------------------ */
 
+static void erasure_begin(struct search *search, const struct state *s, int client, int write)
+{
+    struct state next = *s;
+    bool refrains = s->client != client && search_enabled(search, REVOKES);
+    next.calls[client][write].step = refrains ? FAILED : PREPARING;
+    search_step(search, &next, "client %d %s the erasure", client, refrains ? "drops" : "begins");
+}
+
 static void call_prepare(struct search *search, const struct state *s, int client, int write)
 {
     struct state next = *s;
@@ -125,6 +133,8 @@ static void client_expand(struct search *search, const struct state *s, int clie
 
     if (calls[write].step == PROPOSING)
         proposal_arrive(search, s, client, write);
+    else if (calls[write].step == QUEUED && !s->is_dead[client])
+        erasure_begin(search, s, client, write);
     else if (calls[write].step == NOTING && !s->is_dead[client])
         call_note(search, s, client, write);
     else if (!s->is_dead[client])
@@ -147,7 +157,7 @@ static void write_send(struct search *search, const struct state *s, int write)
 {
     struct state next = *s;
     next.tickets[write] = SENT;
-    next.calls[s->client][write].step = PREPARING;
+    next.calls[s->client][write].step = is_erasure(s, write) ? QUEUED : PREPARING;
     next.erasure_is_sent |= is_erasure(s, write);
     search_step(search, &next, "the worker gives write %d to client %d", write, s->client);
 }
@@ -169,6 +179,10 @@ static void relay_leave(struct search *search, const struct state *s, enum clien
     for (int write = WRITES - 1; write >= 0; write--) {
         if (s->tickets[write] != SENT)
             continue;
+        if (s->calls[s->client][write].step == QUEUED) {
+            next.tickets[write] = UNSENT;
+            continue;
+        }
         bool is_passed = next.written > write && search_enabled(search, PASSED);
         write_revoke(&next, write);
         bool is_spent = next.tickets[write] == IN_DOUBT && search_enabled(search, ONCE);
@@ -201,7 +215,8 @@ static void worker_expand(struct search *search, const struct state *s)
         return;
 
     bool is_dead = s->is_dead[s->client];
-    bool may_be_erasing = !is_dead && s->erasure_is_sent && !s->erasure_is_overdue;
+    bool has_begun = s->erasure_is_sent && s->calls[s->client][0].step != QUEUED;
+    bool may_be_erasing = !is_dead && has_begun && !s->erasure_is_overdue;
     if (is_dead && s->client == FIRST_RELAY)
         relay_leave(search, s, SECOND_RELAY);
     if (!may_be_erasing || !search_enabled(search, AWAITS_ERASURE))

@@ -91,8 +91,9 @@ struct queue_relay {
     /* A write that has parts left to send, or NULL. No later write may pass those. */
     const struct ticket *unfinished_write;
     uint32_t expected_len; /* see parts_expected_len() */
-    /* The erasures to which the relay has not responded, and the latest deadline of any. */
-    uint64_t erasure_count, erasure_deadline_ns;
+    /* The erasures to which the relay has not responded, with bounds for their ids and deadlines.
+     */
+    uint64_t erasure_count, erasure_id_min, erasure_deadline_ns;
 };
 
 static struct ticket *ticket_of(struct queue *link)
@@ -487,8 +488,8 @@ static bool request_send(struct queue_relay *relay, struct ticket *ticket)
                sizeof message.slot);
     }
     if (request_is_erasure(&ticket->request)) {
-        relay->written_id = kho_max(relay->written_id, ticket->call);
-        relay->erasure_count++;
+        if (relay->erasure_count++ == 0)
+            relay->erasure_id_min = ticket->call;
         relay->erasure_deadline_ns = kho_max(relay->erasure_deadline_ns, ticket->deadline_ns);
     }
     if (scan != NULL)
@@ -718,10 +719,17 @@ void queue_relay_attend(struct kho_queue *q, uint64_t tag, const struct timespec
 /* Sets `failure` if the relay is the reason why a ticket is slow. */
 static void relay_check(struct queue_relay *relay, uint64_t now_ns)
 {
-    /* An erasure has no slots to revoke, so a relay that resumed could erase later writes. */
-    bool may_be_erasing = relay->erasure_count > 0 && now_ns < relay->erasure_deadline_ns;
-    if (relay->failure == 0 && uplink_is_stuck(&relay->uplink, now_ns) && !may_be_erasing)
-        relay->failure = -ETIMEDOUT;
+    if (relay->failure != 0 || !uplink_is_stuck(&relay->uplink, now_ns))
+        return;
+
+    /* An erasure that has begun cannot be revoked, so a relay that resumed could erase later
+     * writes. */
+    if (relay->erasure_count > 0 && now_ns < relay->erasure_deadline_ns) {
+        uint64_t begun_id = journal_revoke_erasures(&relay->uplink.channel, relay->erasure_id_min);
+        if (begun_id >= relay->erasure_id_min)
+            return;
+    }
+    relay->failure = -ETIMEDOUT;
 }
 
 /* Ends the overdue tickets, checks the relay if any is slow, and sets `due_ns`. */
@@ -784,8 +792,8 @@ static void ticket_recover(struct queue_relay *relay, struct ticket *ticket)
     if (!request_is_write(request)) {
         /* A repetition would report that the collection exists, or that the keys do not. */
         ticket->relayed.is_sent = false;
-        if (is_cancelled || request_is_erasure(request) ||
-            request->operation == KHO_OP_COLLECTION_CREATE)
+        bool may_have_erased = request_is_erasure(request) && ticket->call <= relay->written_id;
+        if (is_cancelled || may_have_erased || request->operation == KHO_OP_COLLECTION_CREATE)
             ticket_give_up(relay, ticket, status, detail_lost);
         return;
     }
@@ -803,6 +811,8 @@ static void ticket_recover(struct queue_relay *relay, struct ticket *ticket)
 
 static void connection_lose(struct queue_relay *relay)
 {
+    uint64_t erased_id = journal_revoke_erasures(&relay->uplink.channel, UINT64_MAX);
+    relay->written_id = kho_max(relay->written_id, erased_id);
     while (!queue_empty(&relay->sent)) {
         struct queue *latest = relay->sent.prev;
         queue_remove(latest);

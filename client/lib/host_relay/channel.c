@@ -206,6 +206,24 @@ const struct journal_note *journal_revoke(struct channel *channel, uint32_t *slo
     return note != 0 ? &revoked->notes[note - 1] : NULL;
 }
 
+static constexpr uint64_t ERASURES_REVOKED = UINT64_C(1) << 63;
+
+uint64_t journal_revoke_erasures(struct channel *channel, uint64_t limit)
+{
+    _Atomic uint64_t *latest = &channel->memory->erasure_id;
+    uint64_t id = *latest;
+    while (id < limit && !atomic_compare_exchange_weak(latest, &id, id | ERASURES_REVOKED))
+        continue;
+    return id & ~ERASURES_REVOKED;
+}
+
+bool journal_begin_erasure(struct channel *channel, uint64_t id)
+{
+    _Atomic uint64_t *latest = &channel->memory->erasure_id;
+    uint64_t previous = *latest;
+    return previous < ERASURES_REVOKED && atomic_compare_exchange_strong(latest, &previous, id);
+}
+
 void journal_follow(const struct channel *channel, uint32_t first, size_t count,
                     uint32_t *ret_slots)
 {

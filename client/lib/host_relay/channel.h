@@ -66,6 +66,8 @@ struct channel_memory {
     /* Set while a thread of the worker waits on the board. Otherwise the relay wakes the worker
      * through their socket. */
     alignas(64) atomic_uint attended;
+    /* The id of the latest erasure that the relay has begun. The highest bit forbids any other. */
+    _Atomic uint64_t erasure_id;
     struct ring requests, responses;
     struct journal_slot journal[JOURNAL_SLOTS]; /* only the pages in use take memory */
 };
@@ -120,6 +122,10 @@ uint32_t journal_reserve(struct channel *channel, uint64_t id, size_t count);
  * reservation, or NULL if the record has never been proposed. */
 const struct journal_note *journal_revoke(struct channel *channel, uint32_t *slot);
 
+/* For the worker: returns the id of the latest erasure that the relay has begun, or 0. If that is
+ * below `limit`, the relay can begin none from now on. */
+uint64_t journal_revoke_erasures(struct channel *channel, uint64_t limit);
+
 /* For the relay: stores the `count` slots of the chain that begins at `first`. If the chain ends
  * early, the remaining ones get a number that journal_write() refuses. */
 void journal_follow(const struct channel *channel, uint32_t first, size_t count,
@@ -128,6 +134,8 @@ void journal_follow(const struct channel *channel, uint32_t first, size_t count,
  * slot or the channel is closed. The proposal must then not be sent. */
 bool journal_write(struct channel *channel, uint32_t slot, uint64_t id,
                    const struct kho_result *doubt);
+/* For the relay: notes that it begins the erasure `id`. Returns false if it must not do so. */
+bool journal_begin_erasure(struct channel *channel, uint64_t id);
 
 /* --- The board -------------------------------------------------------------------------------- */
 

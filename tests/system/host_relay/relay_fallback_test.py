@@ -178,18 +178,47 @@ def test_feed_continues_a_scan_ends_and_a_flush_fails_once(connect, collection):
     assert changes <= {b"unflushed", b"after"}
 
 
-def test_stopped_relay_erases_no_write_that_follows_the_fallback(connect, cluster, collection):
-    """The worker must wait for the erasure's deadline, although it finds the relay stopped much earlier."""
+def test_erasure_that_a_stopped_relay_has_not_begun_is_repeated(connect, cluster, collection):
     client, observer = connect(certs=cluster.admin), connect(certs=cluster.admin)
     client.put(collection, "key", "old")
     relay = relay_of(client)
     pause(relay)
-    began = time.monotonic()
-    assert error_of(client.erase, collection, ["key"], timeout=2.5).name in ("EDEADLINE", "EUNAVAILABLE")
-    assert time.monotonic() - began >= 2.5
-    client.put(collection, "key", "new", timeout=10)
-    assert has_fallen_back(client)
+    client.erase(collection, ["key"], timeout=16)
+    assert has_fallen_back(client) and client.get(collection, "key") is None
+    client.put(collection, "key", "new")
 
+    os.kill(relay, signal.SIGCONT)
+    wait_for("the relay forgets the worker", lambda: observer.counters()["relay.workers"] == 1)
+    assert observer.get(collection, "key") == b"new"
+
+
+def test_stopped_relay_erases_no_write_that_follows_the_fallback(connect, cluster, collection):
+    """The worker must wait for the erasure's deadline, although it finds the relay stopped much earlier.
+
+    The stopped nodes keep the erasure in flight. A call for counters follows it through the channel.
+    """
+    async def story():
+        async with await kho.connect_async(certs=cluster.admin, deadline_ms=60000) as client:
+            await client.put(collection, "key", "old")
+            pause(*pids)
+            try:
+                began = time.monotonic()
+                erasure = asyncio.ensure_future(client.erase(collection, ["key"], timeout=2.5))
+                await asyncio.sleep(0)
+                pause((await client.counters())["relay.pid"])
+            finally:
+                for pid in pids:
+                    os.kill(pid, signal.SIGCONT)
+            with pytest.raises(kho.Error, match="EDEADLINE|EUNAVAILABLE"):
+                await erasure
+            assert time.monotonic() - began >= 2.5
+            await client.put(collection, "key", "new", timeout=10)
+            assert (await client.counters())["relay.not_shared"] == 1
+
+    pids = [node["pid"] for node in cluster.local_status().values()]
+    observer = connect(certs=cluster.admin)
+    relay = relay_of(observer)
+    asyncio.run(story())
     os.kill(relay, signal.SIGCONT)
     wait_for("the relay forgets the worker", lambda: observer.counters()["relay.workers"] == 1)
     assert observer.get(collection, "key") == b"new"

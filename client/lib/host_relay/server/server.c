@@ -513,6 +513,12 @@ static bool call_start(struct worker *worker, struct frame *frame, struct worker
     worker->call_count++;
     worker->call_bytes += frame->len;
 
+    if (request_is_erasure(request) && !journal_begin_erasure(&worker->channel, call->id)) {
+        queue_init(&call->link);
+        call_refuse(call, KHO_ECANCELED);
+        return true;
+    }
+
     if (request->operation != KHO_OP_GET && get_bytes_of(message) == 0) {
         call_launch(call);
         return true;
