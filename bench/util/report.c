@@ -249,6 +249,10 @@ double member_number(const json_t *object, const char *name)
 
 char *format_thousands(char *to, double value)
 {
+    /* A member that a report lacks is NaN, which no integer can hold. */
+    if (!(fabs(value) < 0x1p63))
+        return strcpy(to, "nan");
+
     long long whole = llround(value);
     to[0] = '-';
     units_format_count((uint64_t)llabs(whole), to + (whole < 0));
