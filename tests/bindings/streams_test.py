@@ -212,6 +212,19 @@ def test_a_buffer_with_data_fails_the_commit(site, wrap, slip):
     gc.collect()
 
 
+def test_a_second_buffer_does_not_hide_the_first(site):
+    def write_document(prepare):
+        with create(site) as file:
+            prolog = prepare(written(io.TextIOWrapper(file), "<!-- -->"))
+            ElementTree.ElementTree(ElementTree.Element("a")).write(file)
+        return prolog
+
+    write_document(flushed)
+    with pytest.raises(kho.Error, match="ECANCELED.*flush the first"):
+        write_document(lambda text: text)
+    assert reopen(site).read() == b"<!-- --><a />"
+
+
 def test_an_emptied_buffer_commits(site):
     for end in "flush", "detach", "close":
         with create(site) as file:

@@ -214,6 +214,10 @@ class ObjectWriter(io.BufferedIOBase):
             self._buffers.note_closed(sys._getframe().f_back)
         return closed
 
+    def readable(self) -> bool:
+        self._buffers.note_readable(sys._getframe().f_back)
+        return False
+
     def writable(self) -> bool:
         _check_open(self)
         self._buffers.note_writable(sys._getframe().f_back)

@@ -68,6 +68,7 @@ class Buffers:
     call of the wrapper. The questions within one such call reveal them:
 
     - Their constructors ask writable(), and then seekable() or tell().
+      That of a TextIOWrapper asks readable() first.
     - They read the file's attribute `closed` before they accept any data.
     - When they are emptied, that is followed by the file's flush() or close().
 
@@ -77,11 +78,18 @@ class Buffers:
 
     def __init__(self) -> None:
         self.exist = False
+        self._asked_readable: object = None
         self._asked_writable: object = None
+        self._overlap = False  # so a flush may have emptied only one of two
         self._filled_by: object = None  # the call that may have left them data
+
+    def note_readable(self, caller: FrameType | None) -> None:
+        self._asked_readable = _call_of(caller)
 
     def note_writable(self, caller: FrameType | None) -> None:
         self._asked_writable = _call_of(caller)
+        if self._asked_readable == self._asked_writable:
+            self._overlap |= self._filled_by is not None
 
     def note_position(self, caller: FrameType | None) -> None:
         self.exist |= self._asked_writable == _call_of(caller)
@@ -97,5 +105,11 @@ class Buffers:
 
     def require_empty(self) -> None:
         """Raise ECANCELED if a buffer may hold data."""
+        if self._overlap:
+            raise Error(
+                native.ECANCELED,
+                "the object got a second TextIOWrapper while the first held "
+                "data, so nothing was stored; flush the first one before that",
+            )
         if self._filled_by is not None:
             raise _still_open("TextIOWrapper or BufferedWriter")
