@@ -53,6 +53,20 @@ int name_draft_forget(struct map_update_parts *parts, uint32_t until_s)
     return rows->count < count ? 0 : -EALREADY;
 }
 
+/* Returns the row of a forgotten name. Its data set is unrelated to `former`, and differs from the
+ * name's default in this cluster only in its family. */
+static struct name_row row_forgotten(const struct map_update_parts *parts, uint64_t hash,
+                                     uint64_t former)
+{
+    const uint8_t *cluster = parts->parts.cluster.bytes;
+    const uint64_t derived = name_default_dataset(cluster, hash);
+    uint64_t dataset = derived;
+    for (uint64_t seed = hash + parts->parts.epoch;
+         family_akin(dataset, derived) || family_akin(dataset, former); seed++)
+        dataset = (name_default_dataset(cluster, seed) >> 32 << 32) | (uint32_t)derived;
+    return (struct name_row){hash, dataset, NAME_FORGOTTEN, NAME_OWN, 0};
+}
+
 int name_draft_forget_one(struct map_update_parts *parts, const char *name)
 {
     const struct name_owner owner = names_find(parts->before, name);
@@ -61,15 +75,7 @@ int name_draft_forget_one(struct map_update_parts *parts, const char *name)
     if (!owner.is_known || name_is_internal(name))
         return -EALREADY;
 
-    /* The new data set differs from the name's default only in its family. */
-    const uint8_t *cluster = parts->parts.cluster.bytes;
-    const uint64_t hash = name_hash(name), derived = name_default_dataset(cluster, hash);
-    uint64_t dataset = derived;
-    for (uint64_t seed = hash + parts->parts.epoch;
-         family_akin(dataset, derived) || family_akin(dataset, owner.row.dataset); seed++)
-        dataset = (name_default_dataset(cluster, seed) >> 32 << 32) | (uint32_t)derived;
-
-    row_put(parts, (struct name_row){hash, dataset, NAME_FORGOTTEN, NAME_OWN, 0});
+    row_put(parts, row_forgotten(parts, name_hash(name), owner.row.dataset));
     return 0;
 }
 
@@ -101,7 +107,9 @@ int name_draft_adopt(struct map_update_parts *parts, const struct name_row *rows
             break;
         if (name_rows_find(parts->parts.names, row->hash) == parts->parts.names.count &&
             !names_owner(parts->before, row->hash).is_known) {
-            row_put(parts, *row);
+            /* Each cluster's next collection with a forgotten name begins its own family. */
+            const bool is_forgotten = row->renamed == NAME_FORGOTTEN;
+            row_put(parts, is_forgotten ? row_forgotten(parts, row->hash, row->dataset) : *row);
             added++;
         }
     }

@@ -196,3 +196,68 @@ def test_a_promotion_reports_the_missing_hold_of_a_copy(main, new):
     mirror(main, spare, "cases")
     spare.kho("hold", "release", "appeal", "--yes")
     assert "was not copied completely" in text(promote(spare, main, "cases", "--accept-grants", "--yes", expect=8))
+
+
+def test_the_backups_of_a_forgotten_name_still_get_their_erasures_and_holds(main, new):
+    main.kho("erase", "cases", "p0", "--accept-absent", "--receipt", "receipts")
+    back_up(main, "cases")
+    rename(main, "cases", "cases-2026")
+    main.kho("trash", "forget", "cases", "--yes")
+    fill(main, "cases", "new")
+    erase(main, "cases-2026")
+    main.kho("hold", "add", "appeal", "cases-2026", "p2")
+    back_up(main, "cases", "--accept-new")
+
+    other = new()
+    other.kho("restore", "backup", *KEY, "--yes", expect=None)
+    assert (values(other, "cases"), values(other, "cases-2026"), holds(other)) == (["new", "new"], ONLY_SECOND, holds(main))
+
+
+def test_an_earlier_collection_that_returns_to_a_forgotten_name_continues_no_later_one(main):
+    rename(main, "cases", "old")
+    main.kho("trash", "forget", "cases", "--yes")
+    fill(main, "cases", "new")
+    back_up(main, "--accept-new")
+    main.kho("collection", "drop", "cases", "--permanent", "--yes")
+    main.kho("trash", "forget", "cases", "--yes")
+    rename(main, "old", "cases")
+    erase(main, "cases")
+
+    assert "--unrelated" in refusal(main, "cases", "--point", "2", "--as", "look")
+    main.restore("cases", "--point", "2", "--as", "look", "--unrelated")
+    assert values(main, "look") == ["new", "new"]
+
+
+def test_a_name_that_the_source_has_forgotten_continues_nothing_in_the_backups_of_its_mirror(main, new):
+    spare = new()
+    mirror(main, spare)
+    spare.kho("backup", "create", "spare", *KEY)
+    main.kho("collection", "drop", "cases", "--permanent", "--yes")
+    mirror(main, spare)
+    spare.kho("trash", "empty", "--yes")
+    main.kho("trash", "forget", "cases", "--yes")
+    fill(main, "cases", "new")
+    erase(main, "cases")
+    mirror(main, spare)
+    spare.kho("backup", "create", "spare", *KEY, "--accept-new")
+
+    other = new()
+    restore = "restore", "spare", "cases", "--point", "1", "--as", "look", *KEY, "--yes"
+    assert "--unrelated" in other.kho(*restore, expect=2).text
+    other.kho(*restore, "--unrelated")
+    assert values(other, "look") == BOTH
+
+
+def test_two_sites_create_unrelated_collections_under_a_forgotten_name(main, new):
+    rename(main, "cases", "old")
+    main.kho("trash", "forget", "cases", "--yes")
+    back_up(main)
+    spare = new()
+    spare.restore()
+    fill(main, "cases", "real")
+    fill(spare, "cases", "other")
+    erase(spare, "cases")
+
+    main.kho("cluster", "fence", "--yes")
+    assert "--same-people" in text(mirror(spare, main, "cases", "--take-over", expect=6))
+    assert values(main, "cases") == BOTH

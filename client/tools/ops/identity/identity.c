@@ -170,6 +170,10 @@ static bool renews(const struct timeline *timeline, const struct sighting *last,
         !family_is_root(one->dataset))
         return false;
 
+    /* An admin has forgotten the name in between, in whichever cluster has created both. */
+    if (name_dataset_is_reissued(one->dataset, last->dataset))
+        return false;
+
     /* Only the same cluster continues a name. Another may have got its data set from there. */
     const uint64_t created = name_default_dataset(last->collection.cluster, name_hash(last->name));
     if (!one->saved || !same_cluster(one->collection, last->collection))

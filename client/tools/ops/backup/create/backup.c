@@ -96,6 +96,30 @@ static uint64_t dataset_of(const struct backup *backup, const char *name)
     return found != NULL && collection_in_use(found) ? found->dataset : 0;
 }
 
+/* Returns true if a hold or a ledger applies to the records of the data set. */
+static bool applies_to(const struct kho_collection_info *protection, uint64_t dataset)
+{
+    return protection->kind == KHO_COLLECTION_HOLD ? family_akin(protection->dataset, dataset)
+                                                   : family_reaches(protection->dataset, dataset);
+}
+
+/* Returns true if the backups of a name need a hold or a ledger, even if no collection has that
+ * name any more. If it has been forgotten, its earlier points are of another family. */
+static bool name_needs(const struct backup *backup, const char *name,
+                       const struct kho_collection_info *protection)
+{
+    const uint64_t present = kho_map_name(&backup->map, name).row.dataset;
+    bool needs = applies_to(protection, present);
+    for (size_t i = 0; !needs && i < backup->catalog->count; i++) {
+        const struct catalog_entry *entry = &backup->catalog->entries[i];
+        struct point point;
+        if (entry->full && strcmp(entry->collection, name) == 0 &&
+            catalog_header(entry, &point, NULL) == 0 && !family_akin(point.dataset, present))
+            needs = applies_to(protection, point.dataset);
+    }
+    return needs;
+}
+
 static bool is_selected(const struct backup *backup, const struct kho_collection_info *collection)
 {
     const struct backup_options *options = backup->options;
@@ -103,19 +127,9 @@ static bool is_selected(const struct backup *backup, const struct kho_collection
     bool selected = options->names[0] == NULL &&
                     !(ordinary && collection_is_reserved(collection->name)) &&
                     !unused_copy_is_denied(backup->remote.connection, collection->dataset);
-    for (size_t i = 0; !selected && options->names[i] != NULL; i++) {
-        /* A name needs its erasures and its family's holds, even if no collection has it any more.
-         */
-        const char *name = options->names[i];
-        if (ordinary)
-            selected = collection->dataset == dataset_of(backup, name);
-        else if (collection->kind == KHO_COLLECTION_HOLD)
-            selected =
-                family_akin(collection->dataset, kho_map_name(&backup->map, name).row.dataset);
-        else
-            selected =
-                family_reaches(collection->dataset, kho_map_name(&backup->map, name).row.dataset);
-    }
+    for (size_t i = 0; !selected && options->names[i] != NULL; i++)
+        selected = ordinary ? collection->dataset == dataset_of(backup, options->names[i])
+                            : name_needs(backup, options->names[i], collection);
     return selected && collection_in_use(collection);
 }
 
