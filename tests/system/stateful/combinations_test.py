@@ -416,7 +416,7 @@ SLIPS = {
         "restore_all backups; erase people 1/a refused; erase people 2",
     "a new cluster gets no copy or hold that the erasures of a namesake would ignore":
         LOST + "hold people 1/a; back_up; failover partly; create people; back_up; disaster backups partly; erase people 1/a;"
-        "restore backups old 1 new; erase people 2",
+        "restore backups old 1 new partly; erase people 2",
     "a whole restore in a new cluster strands no copy":
         LOST + "back_up; failover partly; create people; back_up; start_anew; restore_all backups partly; erase people 2",
     "a hold follows its records into a namesake that has been backed up":
@@ -458,7 +458,7 @@ SLIPS = {
 
 def test_a_whole_restore_leaves_out_the_copy_of_a_namesake(clusters, authority):
     play_slips(clusters, authority, parse(
-        LOST + "back_up; failover partly; create people; restore_all backups partly; restore backups old 1 old;"
+        LOST + "back_up; failover partly; create people; restore_all backups partly; restore backups old 1 old refused;"
         "restore_all backups partly; restore backups old 1 new; erase people 2"))
 
 
