@@ -1,9 +1,11 @@
 """A period in which another site may have served a collection is a gap in a search, unless that site's archive is
 searched too."""
 
+import signal
+
 import pytest
 
-from harness import KHO, moment, run, say
+from harness import KHO, moment, pause, run, say
 from identity_test import back_up, fill, mirror
 from restore_test import ca, new  # noqa: F401 (fixtures)
 
@@ -48,6 +50,7 @@ def main(new, ca):
 def test_a_failover_is_a_gap_without_the_archive_of_the_spare_site(main, new, is_collected):
     spare = new()
     mirror(main, spare)
+    main.kho("put", "people", "p1", "for the last copy")
     before = moment()
     switch(main, spare)
     began = moment()
@@ -103,3 +106,52 @@ def test_the_gap_begins_with_the_outage_and_a_test_cluster_does_not_close_it(mai
     say("the accesses from before a restore are in the archive of the saved cluster")
     assert answer("trial", "--until", before, expect=8) == (["other_site"], [])
     assert answer("trial", "--archive", "main", "--until", before, expect=0) == ([], ["before"])
+
+
+def test_the_gap_includes_the_time_before_a_late_fence(main, new):
+    """The main site is cut off, so it logs no outage, and is fenced only after the spare site has served."""
+    spare = new()
+    mirror(main, spare)
+    pause(main.node.process.pid)
+    spare.kho("mirror", "promote", "--accept-grants", "--accept-lost-source", "--yes", "--deadline", "2s")
+    main.node.process.send_signal(signal.SIGCONT)
+    read(spare, "meanwhile")
+    ended = moment()
+    main.kho("cluster", "fence", "--yes")
+    for has_failed_back in False, True:
+        if has_failed_back:
+            mirror(spare, main, "--take-over")
+            switch(spare, main)
+        collect(main, "main")
+        collect(spare, "spare")
+        assert answer("main", "--until", ended, expect=8) == (["other_site"], ["before"])
+        assert answer("main", "--archive", "spare", "--until", ended, expect=0) == ([], ["before", "meanwhile"])
+
+
+@pytest.mark.parametrize("is_collected", (True, False), ids=("collected", "missed"))
+def test_a_fence_that_was_lifted_is_a_gap(main, is_collected):
+    before = moment()
+    main.kho("cluster", "fence", "--yes")
+    if is_collected:
+        collect(main, "main")
+    began, ended = moment(), moment()
+    main.kho("cluster", "unfence", "--yes")
+    after = moment()
+    collect(main, "main")
+    assert answer("main", expect=8) == (["other_site"], ["before"])
+    assert answer("main", "--since", began, "--until", ended, expect=8) == (["other_site"], [])
+    assert answer("main", "--until", before, expect=0) == ([], ["before"])
+    assert answer("main", "--since", after, expect=0) == ([], [])
+
+
+def test_two_sites_that_have_left_do_not_stand_in_for_a_third(main, new):
+    spare, third = new(), new()
+    switch(main, spare)
+    collect(spare, "spare")
+    switch(spare, third)
+    read(third, "elsewhere")
+    ended = moment()
+    for site, archive in (main, "main"), (spare, "spare"), (third, "third"):
+        collect(site, archive)
+    assert answer("main", "--archive", "spare", "--until", ended, expect=8) == (["other_site"], ["before"])
+    assert answer("main", "--archive", "spare,third", expect=0) == ([], ["before", "elsewhere"])

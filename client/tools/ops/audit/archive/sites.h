@@ -2,7 +2,8 @@
  * the searches of several sites.
  *
  * A data set is *away* while it is fenced or a mirror's copy, and before a restore or a mirror has
- * brought it to the cluster. The accesses of that time are in another cluster's archive. */
+ * brought it to the cluster. The accesses of that time are in another cluster's archive. No archive
+ * names that cluster, so one that has served between two searched sites can go unnoticed. */
 #ifndef KHO_CLIENT_TOOLS_OPS_AUDIT_ARCHIVE_SITES_H
 #define KHO_CLIENT_TOOLS_OPS_AUDIT_ARCHIVE_SITES_H
 
