@@ -4,8 +4,8 @@
  * of the time of the write. Unless the nodes show that they were running, a state that is dated
  * shortly after the chosen time is therefore *undated*: it may be from before. So is one whose
  * point shows that it is ahead. The restore leaves it out, because it may just as well be the
- * mistake, and names its key. The lead of a slow write (R18.4) stands for its duration, so it is no
- * such case. */
+ * mistake, and names its key. An overload dates writes late too (R18.4), but leaves no such
+ * evidence once the point has been taken. */
 #ifndef KHO_CLIENT_TOOLS_OPS_BACKUP_RESTORE_UNDATED_H
 #define KHO_CLIENT_TOOLS_OPS_BACKUP_RESTORE_UNDATED_H
 
