@@ -261,3 +261,46 @@ def test_two_sites_create_unrelated_collections_under_a_forgotten_name(main, new
     main.kho("cluster", "fence", "--yes")
     assert "--same-people" in text(mirror(spare, main, "cases", "--take-over", expect=6))
     assert values(main, "cases") == BOTH
+
+
+def test_a_collection_that_is_renamed_back_does_not_continue_a_restored_namesake(main, new):
+    other = new()
+    fill(other, "cases", "other")
+    rename(other, "cases", "own")
+    other.kho("trash", "forget", "cases", "--yes")
+    other.restore("cases")
+    other.kho("backup", "create", "later", *KEY)
+    other.kho("collection", "drop", "cases", "--permanent", "--yes")
+    other.kho("trash", "forget", "cases", "--yes")
+    rename(other, "own", "cases")
+    erase(other, "cases")
+    assert "--unrelated" in other.kho("restore", "later", "cases", "--point", "1", "--as", "look", *KEY, "--yes", expect=2).text
+
+
+def test_a_mirror_can_name_both_years(main, new):
+    spare = new()
+    mirror(main, spare, "cases")
+    rename(main, "cases", "cases-2026")
+    main.kho("trash", "forget", "cases", "--yes")
+    fill(main, "cases", "new")
+    erase(main, "cases-2026")
+    mirror(main, spare, "cases", "cases-2026")
+    assert (values(spare, "cases"), values(spare, "cases-2026")) == (["new", "new"], ONLY_SECOND)
+
+
+def test_an_export_follows_its_collection_into_the_family_of_a_namesake(main, new):
+    other = new()
+    fill(other, "cases", "other")
+    other.kho("export", "cases", "old.kho")
+    other.restore("cases", "--take-over", "--same-people")
+    erase(other, "cases")
+    assert "p1 is left out" in other.kho("import", "archive", "old.kho", "--create", expect=8).text
+    assert values(other, "archive") == ["", "other"]
+
+
+def test_an_import_lists_every_key_that_reinstate_would_store(main):
+    keys = ["k%d" % number for number in range(101)]
+    main.kho("erase", "cases", *keys, "--accept-absent", "--receipt", "receipts")
+    rows = "\n".join(["id", *keys, ""]).encode()
+    refused = main.kho("import", "cases", "-", "--format", "csv", "--key", "id", stdin=rows, expect=8).text
+    assert sorted(re.findall(r"(\w+) is left out", refused)) == sorted(keys)

@@ -82,7 +82,8 @@ def test_no_command_drops_the_records_under_a_forged_entry_silently(kho, cluster
     cluster.kho("collection", "drop", "people", "--yes")
     assert "--erase-again" in cluster.kho("collection", "undrop", "people", expect=2).text
     cluster.kho("trash", "empty", "people", "--yes")
-    assert "1 record in people" in cluster.kho(*RESTORE, "--yes", expect=2).text, "the backup alone shows it"
+    refused = cluster.kho(*RESTORE, "--yes", expect=2).text
+    assert "1 record in people" in refused and "erased key: 1/name" in refused, "the backup alone shows it"
 
 
 def test_the_runbook_recovers_the_records_and_keeps_the_genuine_erasures(kho, cluster):

@@ -514,7 +514,7 @@ const struct command command_import = {
         "Records that the cluster already has with the same value are skipped, so a second "
         "run resumes an interrupted one. A record with a different value is replaced only with "
         "--yes. The import uses up to 48 bytes of memory per key.\n\n"
-        "Erased keys are left out, and the first 100 are named. Each one that nevertheless has the "
+        "Erased keys are left out and named. Each one that nevertheless has the "
         "file's value is reported. In both cases the exit code is 8, unless a record has failed. "
         "A .kho file shows which records were written after their key's last erasure, and those "
         "are imported. The erasures of its original collection apply too, if that is in this "

@@ -262,6 +262,43 @@ struct collection_size names_measure_family(struct connection *connection, uint6
     return total;
 }
 
+struct heir_search {
+    const uint8_t *cluster;
+    uint64_t dataset, heir;
+};
+
+static void heir_cb(struct name_row row, bool in_use, void *arg)
+{
+    struct heir_search *search = arg;
+    const uint64_t created = name_default_dataset(search->cluster, row.hash);
+    (void)in_use;
+    if (family_akin(created, search->dataset) && !name_dataset_is_reissued(row.dataset, created))
+        search->heir = row.dataset;
+}
+
+uint64_t names_follow_dataset(const struct connection *connection, uint64_t dataset)
+{
+    struct kho_map map;
+    if (dataset == 0 || !topology_map(connection->client, &map))
+        return dataset;
+
+    /* A distrust may have given the family other ids (R14.15). */
+    bool has_family = false;
+    for (uint32_t i = 0; i < map.collection_count; i++) {
+        struct kho_map_collection one;
+        kho_map_collection(&map, i, &one);
+        dataset = family_follow(dataset, one.dataset);
+        has_family |= family_akin(dataset, one.dataset);
+    }
+
+    /* If the family has joined a namesake's, only the name that it was created under leads there.
+     */
+    struct heir_search search = {.cluster = map.cluster, .dataset = dataset, .heir = dataset};
+    if (!has_family)
+        kho_map_names(&map, 0, heir_cb, &search);
+    return search.heir;
+}
+
 /* --- Other clusters --------------------------------------------------------------------------- */
 
 static bool lacks_any(const struct connection *connection, const struct name_row *rows,

@@ -37,6 +37,10 @@ void names_note_copy(const struct connection *connection, const char *name,
  * and its ledgers. It cannot fail. */
 struct collection_size names_measure_family(struct connection *connection, uint64_t dataset);
 
+/* Returns the data set that has the erasures of `dataset` today, which is usually that one itself.
+ * It returns 0 for 0. */
+uint64_t names_follow_dataset(const struct connection *connection, uint64_t dataset);
+
 /* Adds the rows that the map lacks. It needs an admin. It fails with -EXFULL if only some fit. That
  * must not stop a restore or a mirror, but it makes them incomplete. */
 int names_adopt(struct connection *connection, const struct name_row *rows, size_t count,

@@ -176,9 +176,10 @@ static bool renews(const struct timeline *timeline, const struct sighting *last,
 
     /* Only the same cluster continues a name. Another may have got its data set from there. */
     const uint64_t created = name_default_dataset(last->collection.cluster, name_hash(last->name));
-    if (!one->saved || !same_cluster(one->collection, last->collection))
-        return one->dataset == created;
-    if (last->dataset == created || name_dataset_is_reissued(one->dataset, created))
+    const bool is_saved_there = one->saved && same_cluster(one->collection, last->collection) &&
+                                last->dataset != created &&
+                                !name_dataset_is_reissued(one->dataset, created);
+    if (one->dataset != created && !is_saved_there)
         return false;
 
     SIGHTING_FOREACH (other, timeline)

@@ -97,7 +97,9 @@ static int select_sources(struct mirror *mirror)
     /* The source may have renamed a collection, so the name by which it was last selected counts
      * too. */
     for (; *names != NULL; names++) {
-        bool found = false;
+        const struct kho_collection_info *named = policy_collection(source, *names);
+        bool found = named != NULL && named == policy_current(source, named->dataset) &&
+                     session_find_track(mirror, named->dataset) != NULL;
         for (size_t i = 0; i < mirror->track_count; i++)
             found |= strcmp(mirror->tracks[i]->name, *names) == 0 ||
                      strcmp(mirror->tracks[i]->claim.state.name, *names) == 0;

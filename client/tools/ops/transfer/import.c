@@ -33,6 +33,7 @@
 #include "client/tools/ops/base/memory.h"
 #include "client/tools/ops/base/text.h"
 #include "client/tools/ops/cluster/audit_pacer.h"
+#include "client/tools/ops/cluster/names.h"
 #include "client/tools/ops/cluster/topology.h"
 #include "client/tools/ops/transfer/import_batch.h"
 #include "client/tools/ops/transfer/import_forecast.h"
@@ -148,12 +149,13 @@ static void report_slot(struct import *im, const struct batch *batch, const stru
         im->options->failed(im->options->arg, &failure);
 }
 
-/* Counts a record that is left out, and names the first ones. Only the admin can tell whether the
+/* Counts a record that is left out, and names it. Only the admin can tell whether the
  * person has registered again (R14.19). */
 static void count_erased(struct import *im, const void *key, size_t key_len, uint64_t line)
 {
     struct key_text text;
-    if (im->counts.erased++ < ERASED_NAMED_MAX && !im->options->skip_erased)
+    im->counts.erased++;
+    if (!im->options->skip_erased)
         ops_incomplete(im->options->observer, "%s:%llu: %s is left out, because it has been erased",
                        im->options->splitter.source, (unsigned long long)line,
                        key_escape(key, key_len, &text));
@@ -931,15 +933,11 @@ static void store_records(struct import *im)
 static void consider_origin(struct import *im)
 {
     struct guard *guard = im->options->guard;
-    struct kho_cluster_info info = {0};
     if (guard == NULL || im->options->splitter.format != &format_records || !read_next_record(im))
         return;
 
-    /* A distrust may have given the family other ids since the export (R14.15). */
-    uint64_t origin = im->source.reader.splitter.dataset;
-    (void)kho_cluster(guard->connection->client, &info);
-    for (size_t i = 0; origin != 0 && i < info.collection_count; i++)
-        origin = family_follow(origin, info.collections[i].dataset);
+    const uint64_t origin =
+        names_follow_dataset(guard->connection, im->source.reader.splitter.dataset);
     if (origin == 0 || family_same(origin, ledger_dataset_of(guard->connection, guard->collection)))
         return;
 

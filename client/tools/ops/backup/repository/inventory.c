@@ -680,7 +680,8 @@ int inventory_load_ledger_until(const struct inventory *inventory, uint64_t data
 
 /* The search of a chain for records that are live although `ledger` suppresses them. */
 struct search {
-    bool objects; /* only heads count, because a chain has no deletions of chunks */
+    bool objects;    /* only heads count, because a chain has no deletions of chunks */
+    bool lists_keys; /* the observer gets the keys that count */
     const struct ledger *ledger;
     /* If this is set, the search is instead for newer values, under the entries that it lacks. */
     const struct ledger *known;
@@ -722,7 +723,7 @@ static void search_cb(void *arg, const struct point_block *block)
     }
 }
 
-/* Counts what the search finds. One for newer values also lists their keys. */
+/* Counts what the search finds. */
 static int search_run(struct search search, const struct inventory *inventory,
                       const struct point_chain *chain, unsigned lanes, uint64_t *ret_count,
                       struct ops_error *error)
@@ -739,7 +740,7 @@ static int search_run(struct search search, const struct inventory *inventory,
         const bool is_last =
             !ledger_suppresses(&search.latest, one->key, one->key_len, one->version);
         struct key_text text;
-        if (rc == 0 && is_last && search.known != NULL)
+        if (rc == 0 && is_last && search.lists_keys)
             ops_warn(inventory->observer, "erased key: %s, which %s has in the backup",
                      key_escape(one->key, one->key_len, &text), chain->point.collection);
         count += is_last;
@@ -782,8 +783,11 @@ int inventory_find_unproven(const struct inventory *inventory, const struct poin
                             const struct ledger *ledger, const struct ledger *known, bool objects,
                             unsigned lanes, uint64_t *ret_count, struct ops_error *error)
 {
-    const struct search search = {
-        .objects = objects, .ledger = ledger, .known = known, .mutex = PTHREAD_MUTEX_INITIALIZER};
+    const struct search search = {.objects = objects,
+                                  .ledger = ledger,
+                                  .known = known,
+                                  .lists_keys = true,
+                                  .mutex = PTHREAD_MUTEX_INITIALIZER};
     return search_run(search, inventory, chain, lanes, ret_count, error);
 }
 
@@ -799,13 +803,16 @@ uint64_t inventory_count_at_stake(const struct inventory *inventory, uint64_t da
     /* Count the suppressed values in the latest chain, unless it is of another data set of the
      * line. Only the entries that were saved before its last point count, because a later erasure
      * cannot have left its deletions there. */
+    const struct search search = {.objects = objects,
+                                  .ledger = &ledger,
+                                  .lists_keys = true,
+                                  .mutex = PTHREAD_MUTEX_INITIALIZER};
     bool complete =
         last != NULL && catalog_chain(&inventory->catalog, last, &chain, &failure) == 0 &&
         chain.point.dataset == dataset &&
         inventory_load_ledger_until(inventory, dataset, inventory_moment_of(&chain.point), &ledger,
                                     &saved_ms, &failure) == 0 &&
-        inventory_count_suppressed(inventory, &chain, &ledger, objects, lanes, &count, &failure) ==
-            0;
+        search_run(search, inventory, &chain, lanes, &count, &failure) == 0;
     ledger_fini(&ledger);
 
     /* Damage in the latest chain must not block the restore of another. */

@@ -113,7 +113,8 @@ int inventory_find_unproven(const struct inventory *inventory, const struct poin
                             unsigned lanes, uint64_t *ret_count, struct ops_error *error);
 /* Counts the records that the data set's latest point has, although entries that suppress them were
  * saved before it. A genuine erasure would have deleted them. It reads the point's chain if there
- * are any entries, and returns 0 if that fails. `lanes` is 0 for the default. */
+ * are any entries, and returns 0 if that fails. It lists their keys to the observer. `lanes` is 0
+ * for the default. */
 uint64_t inventory_count_at_stake(const struct inventory *inventory, uint64_t dataset, bool objects,
                                   unsigned lanes);
 /* Calls ledger_name_after() with the latest policy that has the data set. */
