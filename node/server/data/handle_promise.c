@@ -67,6 +67,11 @@ static uint64_t prepare_group(struct conn *conn, struct access_policy *policy, c
     uint64_t mark = 0;
     KHO_ASSERT(count > 0 && count <= STORE_LOOKUP_BATCH);
 
+    /* A full disk stops no delete, so it must not hide a full index. */
+    const enum wire_fullness for_new_keys =
+        fullness == WIRE_DISK_FULL && store_stops_new_keys(server->store) ? WIRE_INDEX_FULL
+                                                                          : fullness;
+
     for (uint32_t i = 0; i < count; i++) {
         int error =
             wire_prepare_request_decode(body + (size_t)i * WIRE_PREPARE_REQUEST, &entries[i]);
@@ -91,7 +96,8 @@ static uint64_t prepare_group(struct conn *conn, struct access_policy *policy, c
             /* Ledgers, the jobs' reports and small holds may use the reserves (R4). */
             bool is_exempt = policy->ledger || policy->reports ||
                              (policy->for_hold && quota_allows_hold(server, keys[i].collection));
-            response.fullness = is_exempt ? WIRE_NOT_FULL : fullness;
+            if (!is_exempt)
+                response.fullness = probes[i].state == WIRE_ABSENT ? for_new_keys : fullness;
         }
         if (response.fullness == WIRE_INDEX_FULL && probes[i].state == WIRE_ABSENT)
             store_note_key_refused(server->store, server->shared.now);

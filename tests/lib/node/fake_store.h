@@ -317,6 +317,11 @@ enum wire_fullness store_fullness(const struct store *store)
     (void)store;
     return WIRE_NOT_FULL;
 }
+bool store_stops_new_keys(const struct store *store)
+{
+    (void)store;
+    return false;
+}
 bool store_reserves_are_ample(const struct store *store)
 {
     (void)store;

@@ -358,6 +358,39 @@ static void a_dead_node_is_replaced(void **state)
     story_end(s);
 }
 
+/* Buffers that the node frees make room for a few more keys, so this takes several rounds. */
+static void fill_index(struct story *s)
+{
+    for (uint32_t count = 0, before = UINT32_MAX; count != before; story_run_ms(s, 35000)) {
+        before = count;
+        count = fill(s, (struct shape){8, 8});
+    }
+}
+
+/* Checks that n1's full index stops the delete of an unknown key while its disk is full too. */
+static void expect_full_disk_hides_no_full_index(struct story *s)
+{
+    const uint64_t space_max = vdisk_faults(s->nodes[1].disk)->space_max;
+    limit_disk(s, 1, 1);
+
+    /* The node frees some memory and some of its disk meanwhile, so both are filled again. */
+    int status = 0;
+    for (uint32_t count = 0; status == 0 && count < RECORDS_MAX / 8; count += BATCH) {
+        while (story_call(s, CLIENT_PUT, "kept", "2").status != KHO_ENOSPACE) {
+            assert_true(vdisk_faults(s->nodes[1].disk)->space_max > MIB);
+            vdisk_faults(s->nodes[1].disk)->space_max -= MIB / 4;
+            story_run_ms(s, 1100);
+        }
+        status = call_batch(s, CLIENT_DEL, (struct shape){16, 0}, count, 1, RECORDS_MAX);
+    }
+    assert_int_equal(status, KHO_EFULL);
+    expect_put_fails(s, "kept", KHO_ENOSPACE);
+
+    vdisk_faults(s->nodes[1].disk)->space_max = space_max;
+    story_run_ms(s, 1100);
+    fill_index(s);
+}
+
 /* Each collection needs index tables of its own, so a few keys in many of them fill the memory. */
 static void full_indexes(void **state)
 {
@@ -387,12 +420,7 @@ static void full_indexes(void **state)
         story_finish(s, &call, submit_records(&call, s->admin, CLIENT_PUT, name, &item, 1, 0));
     }
 
-    /* Buffers that the node frees make room for a few more keys. */
-    for (uint32_t count = 0, before = UINT32_MAX; count != before; story_run_ms(s, 35000)) {
-        before = count;
-        count = fill(s, (struct shape){8, 8});
-    }
-
+    fill_index(s);
     story_put(s, "kept", "2");
 
     /* False claims get only what is left for puts, so the rewrites below still find the reserve. */
@@ -410,6 +438,7 @@ static void full_indexes(void **state)
     expect_placeholder_fails(s, KHO_EFULL);
     assert_int_equal(story_call(s, CLIENT_DEL, "unknown", NULL).status, KHO_EFULL);
     assert_int_equal(fill_hold(s, 3, 0), 3);
+    expect_full_disk_hides_no_full_index(s);
     expect_only_new_data_refused(s, KHO_EFULL);
     story_end(s);
 }
