@@ -95,10 +95,10 @@ npm_install() {
     echo "${*:2}" >"$1/npm-packages"
 }
 
-fetch_s3_clients() { npm_install "$tools" @aws-sdk/client-s3@3.1203.0 @aws-sdk/lib-storage@3.1203.0 minio@8.0.7; }
+fetch_s3_clients() { npm_install "$tools" @aws-sdk/client-s3@3.1204.0 @aws-sdk/lib-storage@3.1204.0 minio@8.0.7; }
 
 # Debian's ESLint cannot parse today's JavaScript.
-fetch_eslint() { npm_install "$tools/eslint" eslint@10.17.0 @eslint/js@10.0.1 globals@17.16.0; }
+fetch_eslint() { npm_install "$tools/eslint" eslint@10.18.0 @eslint/js@10.0.1 globals@17.16.0; }
 
 fetch_large_s3_clients() {
     "$tools/python/bin/python" -m pip install --quiet pyspark==4.3.0
