@@ -133,8 +133,8 @@ add_library(kho_flags_plain INTERFACE)
 target_compile_options(kho_flags_plain INTERFACE
   -Wall -Wextra -Wshadow -Wstrict-prototypes -Wmissing-prototypes -Wpointer-arith
   -Wcast-align -Wwrite-strings -Wformat=2 -Wundef -Wvla -fno-common -fstack-protector-strong)
-# With type-based alias analysis, link-time optimisation and a profile, gcc 12 assumes that
-# queue_pop() leaves the head of the queue unchanged, and compiles a correct loop to an endless one.
+# With type-based alias analysis, link-time optimisation and a profile, GCC may assume that
+# queue_pop() leaves the head of the queue unchanged, and compile a correct loop to an endless one.
 target_compile_options(kho_flags_plain INTERFACE -fno-strict-aliasing)
 target_compile_definitions(kho_flags_plain INTERFACE _GNU_SOURCE KHO_VERSION="${PROJECT_VERSION}")
 target_include_directories(kho_flags_plain INTERFACE ${PROJECT_SOURCE_DIR}

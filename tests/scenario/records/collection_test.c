@@ -362,7 +362,8 @@ static void test_undrop_wins_over_deletion(void **state)
     story_end(s);
 }
 
-/* A name that another admin has freed can be used by a client that has not seen that change. */
+/* A name that another admin has freed can be used by a client that has not seen that change. Only
+ * a relative may be renamed to it. */
 static void test_name_freed_unseen(void **state)
 {
     (void)state;
@@ -372,9 +373,13 @@ static void test_name_freed_unseen(void **state)
     assert_int_equal(drop(s, other, "drafts"), 0);
     assert_true(id_of(s, "drafts") > 0);
     assert_int_equal(story_create(s, "drafts"), 0);
+    assert_int_equal(story_create_copy(s, "copy", "drafts"), 0);
     assert_int_equal(drop(s, other, "drafts"), 0);
     assert_true(id_of(s, "drafts") > 0);
-    assert_int_equal(name_collection(s, "records", "drafts", false), 0);
+    assert_int_equal(name_collection(s, "copy", "drafts", false), 0);
+    assert_int_equal(drop(s, other, "drafts"), 0);
+    assert_int_equal(name_collection(s, "records", "drafts", false), -ENOTUNIQ);
+    assert_int_equal(story_create(s, "drafts"), 0);
     assert_int_equal(story_create(s, "drafts"), KHO_ECOLLECTIONEXISTS);
     story_end(s);
 }
