@@ -261,12 +261,13 @@ static int restore_command(const struct args *args)
 
 static const struct option_spec restore_options[] = {
     {"at", "WHEN",
-     "Give each key its last saved state before this time, such as '2026-01-31 14:05' (local) or "
-     "'14:05 +07:00'. This is not a snapshot across keys. A write during an overload, or just "
-     "after a node's restart, can be dated up to 10 s late. Unless the nodes have been running "
-     "since before this time, the keys with a write in the 10 s after it are listed as undated, "
-     "and the exit code is 8. If the points end before this time, a restore that replaces records "
-     "first takes another one."},
+     "Give each key its last saved state that is dated before this time, such as '2026-01-31 "
+     "14:05' (local) or '14:05 +07:00'. This is not a snapshot across keys. An overload can date a "
+     "write up to 10 s after it was acknowledged, or more if slow writers compete for the key. No "
+     "backup shows that, so such a write is left out without a warning. A node's restart dates "
+     "writes late too. Unless the nodes have been running since before this time, the keys with a "
+     "write in the 10 s after it are listed as undated, and the exit code is 8. If the points end "
+     "before this time, a restore that replaces records first takes another one."},
     {"point", "N", "The backup point to restore (default: the latest)."},
     {"as", "NEW", "Restore the collection under this name."},
     {"take-over", NULL,

@@ -212,9 +212,11 @@ void restore_print_plan(FILE *out, const struct restore_plan *plan, const struct
     bool shows_policy = plan->adopts_rules || plan->options->collection == NULL;
     if (plan->options->at_ms != 0)
         fprintf(out,
-                "Each key gets its last saved state before %s.\n"
+                "Each key gets its last saved state that is dated before %s.\n"
                 "This is not a snapshot across keys: a state that was replaced between two points "
                 "is not saved.\n"
+                "An overload can date a write about 10 s late, so the last writes before that time "
+                "may be left out.\n"
                 "Erased records stay erased, even if their erasure came after that time.\n",
                 plan_time(plan->options->at_ms, &date));
 
