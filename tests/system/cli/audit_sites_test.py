@@ -86,7 +86,7 @@ def test_a_failover_is_a_gap_without_the_archive_of_the_spare_site(main, new, is
     assert "the same cluster" in " ".join(who("main", "--archive", "main", expect=2).text.split())
 
 
-def test_the_gap_begins_with_the_outage_and_a_test_cluster_does_not_close_it(main, new):
+def test_the_gap_includes_the_outage_and_a_test_cluster_does_not_close_it(main, new):
     back_up(main)
     trial = new()
     trial.restore()
@@ -96,20 +96,22 @@ def test_the_gap_begins_with_the_outage_and_a_test_cluster_does_not_close_it(mai
     main.node.stop()
     began, ended = moment(), moment()
     main.node.start()
-    main.kho("cluster", "fence", "--yes")
     collect(main, "main")
-    collect(trial, "trial")
-    assert answer("main", "--until", before, expect=0) == ([], ["before"])
-    for options in (), ("--archive", "trial"):
-        assert answer("main", "--since", began, "--until", ended, *options, expect=8) == (["other_site"], [])
-
     say("the accesses from before a restore are in the archive of the saved cluster")
     assert answer("trial", "--until", before, expect=8) == (["other_site"], [])
     assert answer("trial", "--archive", "main", "--until", before, expect=0) == ([], ["before"])
 
+    say("nothing shows that the site was not cut off before its outage")
+    main.kho("cluster", "fence", "--yes")
+    collect(main, "main")
+    collect(trial, "trial")
+    assert answer("main", "--until", before, expect=8) == (["other_site"], ["before"])
+    for options in (), ("--archive", "trial"):
+        assert answer("main", "--since", began, "--until", ended, *options, expect=8) == (["other_site"], [])
+
 
 def test_the_gap_includes_the_time_before_a_late_fence(main, new):
-    """The main site is cut off, so it logs no outage, and is fenced only after the spare site has served."""
+    """The main site is cut off, so it logs no outage. It is restarted and fenced only after the spare site has served."""
     spare = new()
     mirror(main, spare)
     pause(main.node.process.pid)
@@ -117,6 +119,8 @@ def test_the_gap_includes_the_time_before_a_late_fence(main, new):
     main.node.process.send_signal(signal.SIGCONT)
     read(spare, "meanwhile")
     ended = moment()
+    main.node.stop()
+    main.node.start()
     main.kho("cluster", "fence", "--yes")
     for has_failed_back in False, True:
         if has_failed_back:
@@ -155,3 +159,36 @@ def test_two_sites_that_have_left_do_not_stand_in_for_a_third(main, new):
         collect(site, archive)
     assert answer("main", "--archive", "spare", "--until", ended, expect=8) == (["other_site"], ["before"])
     assert answer("main", "--archive", "spare,third", expect=0) == ([], ["before", "elsewhere"])
+
+
+@pytest.mark.parametrize("way", ("mirror", "restore"))
+def test_a_site_between_two_searched_ones_is_a_gap(main, new, way):
+    def move(source, target):
+        if way == "mirror":
+            return switch(source, target)
+        back_up(source)
+        source.kho("cluster", "fence", "--yes")
+        target.restore()
+
+    spare, third = new(), new()
+    move(main, spare)
+    read(spare, "meanwhile")
+    move(spare, third)
+    read(third, "after")
+    ended = moment()
+    for site, archive in (main, "main"), (spare, "spare"), (third, "third"):
+        collect(site, archive)
+    for first, second in ("main", "third"), ("third", "main"):
+        assert answer(first, "--archive", second, "--until", ended, expect=8) == (["other_site"] * 2, ["before", "after"])
+    assert answer("main", "--archive", "spare", "--until", ended, expect=8) == (["other_site"], ["before", "meanwhile"])
+    assert answer("main", "--archive", "spare,third", "--until", ended, expect=0) == ([], ["before", "meanwhile", "after"])
+
+
+def test_the_archives_of_two_sites_are_linked_for_objects_too(main, new):
+    main.kho("collection", "create", "scans", "--objects")
+    spare = new()
+    switch(main, spare)
+    collect(main, "main")
+    collect(spare, "spare")
+    for options, code in ((), 8), (("--archive", "spare"), 0):
+        run(KHO, "audit", "who", "main", "scans", "p1", *options, expect=code)

@@ -2,9 +2,12 @@
 for the erasures that it lacks."""
 
 import json
+import shutil
+
+import pytest
 
 from copies import fenced, records, refused
-from harness import AGENT, Program, say, wait_for
+from harness import AGENT, KHO, Program, run, say, wait_for
 from identity_test import mirror
 from restore_test import DIR, KEY, ca, erase, new, old, points  # noqa: F401 (fixtures)
 
@@ -58,6 +61,36 @@ def test_a_failover_that_was_called_off_leaves_the_directory_where_it_is(old, ne
     say("a failover fences only the mirrored collections")
     with fenced(old, "people"):
         spare.back_up()
+
+
+def test_the_addresses_of_the_owner_do_not_give_its_directory(old, new):
+    old.back_up()
+    old.node.kill()
+    shutil.rmtree(old.node.data)
+    old.node.init_data_dir()
+    run(KHO, "cluster", "init", old.node.start().address, "--partitions", "64", "--out", "again.map", *old.certs("admin/lan"))
+    old.restore()
+    refused(old.back_up(expect=6), "EFOREIGN", "another cluster responds", "--accept-new")
+    old.back_up("--accept-new")
+    old.back_up()
+
+
+@pytest.mark.parametrize("is_declared", (False, True), ids=("fenced", "declared_lost"))
+def test_a_former_target_does_not_get_the_directory_of_a_silent_owner(old, new, is_declared):
+    """The owner has returned to service after the promotion, so neither its fence nor its loss still counts."""
+    spare = new()
+    mirror(old, spare)
+    if is_declared:
+        old.node.stop()
+        spare.kho("mirror", "promote", "--accept-grants", "--accept-lost-source", "--yes", *SOON)
+        old.node.start()
+    else:
+        with fenced(old):
+            spare.kho("mirror", "promote", "--accept-grants", "--yes", expect=8)
+
+    old.back_up()
+    old.node.stop()
+    refused(spare.back_up(*SOON, expect=6), "EFOREIGN", "cannot be asked", "--accept-new")
 
 
 def test_a_promoted_site_reports_the_erasures_that_it_lacks_until_it_has_them(old, new):

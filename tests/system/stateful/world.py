@@ -447,9 +447,11 @@ class World:
             same("the backup of an outdated collection", self.execute(command, party=party).code, FAILED)
         is_foreign = self.model.backup_is_refused() or self.model.backup_looks_foreign()
 
-        # The model has no fences, so the spare site is fenced only while the directory passes from it.
+        # The model has no fences, so the spare site is fenced only while the directory passes from it. If it has
+        # nothing to fence, the admin declares it lost.
         former = self.backup_owner
         is_foreign |= former not in (None, self.main, self.spare)
+        is_foreign |= bool(former) and former is self.spare and not self.model.spare.collections
         if former and former is self.spare:
             former.kho("cluster", "fence", "--yes", expect=None)
         result = self.run(command.plus(*["--accept-new"] * is_foreign), party=party)

@@ -579,8 +579,8 @@ static const struct option_spec who_options[] = {
     {"group", NULL, "Show all keys that equal KEY up to the collection's separator."},
     PERIOD_OPTIONS,
     {"archive", "DIRS",
-     "Also search the archives of other sites, separated by commas. Without them, each period in "
-     "which another site may have served a collection is a gap."},
+     "Also search the archives of other sites, separated by commas. Each period in which a site "
+     "that is not searched may have served a collection is a gap."},
     {"html", NULL, "Write a printable page for the citizen, with times in the local zone."},
     {"lang", "vi|en", "The language of that page (default: vi)."},
     {"escaped", NULL, "Read keys exactly as kho prints them: %XX stands for one byte."},

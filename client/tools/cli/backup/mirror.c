@@ -176,7 +176,7 @@ static const struct option_spec promote_options[] = {
      "keep only those that both clusters have)."},
     {"accept-lost-source", NULL,
      "Promote although the source is not fenced, if it does not respond. Make sure first that no "
-     "service can reach it."},
+     "service can reach it. The target may then take over its backup directory."},
     {"no-rules", NULL, "Keep the target's grants, limits and revocations."},
     YES_OPTION,
     {NULL, NULL, NULL},

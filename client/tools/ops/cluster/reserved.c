@@ -4,6 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "client/tools/ops/base/escape.h"
+
 const char *const health_targets[] = {"1", "2", "3", "4", "more"};
 const char *const health_directories[] = {"1", "2", "3", "4", "5", "6", "7", "8"};
 
@@ -11,6 +13,14 @@ const char *health_key(const char *prefix, const char *collection, char ret_key[
 {
     snprintf(ret_key, HEALTH_KEY_SIZE, "%s%s", prefix, collection);
     return ret_key;
+}
+
+const char *cluster_key(const char *prefix, const uint8_t cluster[16],
+                        char ret_key[HEALTH_KEY_SIZE])
+{
+    char id[2 * 16 + 1];
+    hex_encode(cluster, 16, id);
+    return health_key(prefix, id, ret_key);
 }
 
 bool collection_is_reserved(const char *name)

@@ -16,6 +16,7 @@
  *   renamed/NAME which collection was last renamed to NAME; see collection/rename.c
  *   vacated/NAME the data set whose rename has last given up NAME; see collection/rename.c
  *   removed/HASH a node that has left the map; see removed_nodes.h
+ *   lost/ID      when a promotion has declared the cluster ID lost; see backup/create/handover.h
  *   expiry/NAME/ the schedule of each lane for the collection NAME; see repair/expiry_schedule.h
  *   waived/KEY   the waiver of one of these reports; see health/protection.h
  *
@@ -46,6 +47,7 @@
 #define HEALTH_PREFIX_RESTORE   "restore/"
 #define HEALTH_PREFIX_VACATED   "vacated/"
 #define HEALTH_PREFIX_REMOVED   "removed/"
+#define HEALTH_PREFIX_LOST      "lost/"
 #define HEALTH_PREFIX_MIRROR    "mirror/"
 /* One of health_targets follows these. The last says only that a target has found no number. */
 #define HEALTH_TARGET_BACKUP "backup/to:"
@@ -59,9 +61,15 @@ extern const char *const health_targets[HEALTH_TARGETS_MAX + 1];
 enum { HEALTH_DIRECTORIES_MAX = 8 };
 extern const char *const health_directories[HEALTH_DIRECTORIES_MAX];
 
+/* With a cluster's id, this is the key that names a collection's source (audit/archive/sites.h). */
+#define SOURCE_KEY_PREFIX "kho.source."
+
 enum { HEALTH_KEY_SIZE = 80 };
 /* Writes the key `prefix` + `collection` to `ret_key`, and returns `ret_key`. */
 const char *health_key(const char *prefix, const char *collection, char ret_key[HEALTH_KEY_SIZE]);
+/* Does the same with a cluster's id in place of the collection. */
+const char *cluster_key(const char *prefix, const uint8_t cluster[16],
+                        char ret_key[HEALTH_KEY_SIZE]);
 
 /* Returns true if the name starts with "kho.". Such collections are reserved for kho itself. */
 bool collection_is_reserved(const char *name);

@@ -10,6 +10,7 @@
 #include <internal/base/clock.h>
 #include <internal/base/hash.h>
 
+#include "client/tools/ops/base/memory.h"
 #include "client/tools/ops/cluster/lanes.h"
 #include "client/tools/ops/cluster/reserved.h"
 #include "client/tools/ops/cluster/topology.h"
@@ -313,6 +314,39 @@ int remote_resume_report(struct remote *remote, const char *prefix, const char *
         *record = run_record_of_new_dataset(dataset);
     record->dataset = dataset;
     return rc;
+}
+
+void remote_log_source(struct remote *remote, const char *collection, const uint8_t cluster[16])
+{
+    char key[HEALTH_KEY_SIZE];
+    const struct kho_item item = reserved_item(cluster_key(SOURCE_KEY_PREFIX, cluster, key), NULL);
+    const struct kho_request get = {
+        .operation = KHO_OP_GET, .collection = collection, .items = &item, .count = 1};
+    struct kho_completion got;
+    if (memcmp(cluster, remote->cluster, sizeof remote->cluster) == 0)
+        return;
+
+    (void)remote_call(remote, get, &got);
+    kho_completions_release(&got, 1);
+}
+
+void remote_declare_lost(struct remote *remote, const uint8_t cluster[16])
+{
+    char key[HEALTH_KEY_SIZE];
+    (void)remote_report(remote, cluster_key(HEALTH_PREFIX_LOST, cluster, key), "",
+                        ops_format("%llu", (unsigned long long)wall_clock_ms()), true);
+}
+
+uint64_t remote_declared_lost_ms(struct remote *remote, const uint8_t cluster[16])
+{
+    char key[HEALTH_KEY_SIZE], digits[24] = "";
+    struct kho_completion got;
+    struct kho_result stored;
+    (void)read_health(remote, cluster_key(HEALTH_PREFIX_LOST, cluster, key), "", &got, &stored);
+    if (stored.value_len > 0 && stored.value_len < sizeof digits)
+        memcpy(digits, stored.value, stored.value_len);
+    kho_completions_release(&got, 1);
+    return strtoull(digits, NULL, 10);
 }
 
 static bool is_waived(struct remote *remote, const char *prefix, const char *name,

@@ -79,6 +79,13 @@ int remote_read_report(struct remote *remote, const char *prefix, const char *na
  * about another data set as missing. */
 int remote_resume_report(struct remote *remote, const char *prefix, const char *name,
                          struct run_record *record);
+/* Tries to leave an entry in the audit log which shows that a collection has come from another
+ * cluster (audit/archive/sites.h). It writes no record. */
+void remote_log_source(struct remote *remote, const char *collection, const uint8_t cluster[16]);
+/* Tries to store that an admin has just declared another cluster lost. */
+void remote_declare_lost(struct remote *remote, const uint8_t cluster[16]);
+/* Returns the time of the latest such declaration, or 0 if none can be read. */
+uint64_t remote_declared_lost_ms(struct remote *remote, const uint8_t cluster[16]);
 /* Tries to report about a job's target. `prefix` is a HEALTH_TARGET_*. A new target takes an unused
  * number, or else a waived one. If two take the same, the loser's next report takes another. If no
  * number is left, the report says only that, because any target that it displaced could fail. */

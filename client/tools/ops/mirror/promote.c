@@ -647,8 +647,13 @@ int promotion_commit(struct promotion *promotion, struct ops_error *error)
     if (rc == 0)
         rc = policy_plan_apply(&promotion->plan, remote->connection, error);
 
-    for (size_t i = 0; rc == 0 && i < promotion->copy_count; i++)
-        clean_up(promotion, &promotion->copies[i]);
+    for (size_t i = 0; rc == 0 && i < promotion->copy_count; i++) {
+        struct promotion_copy *copy = &promotion->copies[i];
+        remote_log_source(remote, copy->name, copy->claim.state.source);
+        if (copy->source_is_lost)
+            remote_declare_lost(remote, copy->claim.state.source);
+        clean_up(promotion, copy);
+    }
     return rc;
 }
 

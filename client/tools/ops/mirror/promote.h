@@ -26,6 +26,7 @@ struct promotion_options {
 struct promotion_copy {
     char name[COLLECTION_NAME_SIZE];
     struct mirror_claim claim; /* its state says up to when the copy has the source's writes */
+    bool source_is_lost; /* its source has not responded, and the admin has declared it lost */
 };
 
 struct promotion {

@@ -90,6 +90,9 @@ static void source_judge(struct source *source, struct promotion *promotion)
     const char *unsynced = find_in_service(source, promotion, false);
     const bool responds = source_ask(source, promotion->holder.target->connection, &failure) == 0;
     const char *name = responds ? find_in_service(source, promotion, true) : unsynced;
+    for (size_t i = 0; i < promotion->copy_count; i++)
+        if (is_copy_of(&promotion->copies[i], source->cluster))
+            promotion->copies[i].source_is_lost = options->source_is_lost && !responds;
 
     if (name != NULL && responds) {
         ops_fail(&promotion->refusal, OPS_EUSAGE,

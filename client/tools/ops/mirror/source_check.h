@@ -9,7 +9,8 @@
 
 /* Sets promotion->refusal, unless each copy's original is out of service in its source, because it
  * is fenced, dropped or itself a copy. If a source does not show its map, the stored one decides,
- * and the option `source_is_lost` overrides that. Returns 0 or an error of the target. */
+ * and the option `source_is_lost` overrides that. It also sets each copy's `source_is_lost`.
+ * Returns 0 or an error of the target. */
 int source_check(struct promotion *promotion, struct ops_error *error);
 
 #endif

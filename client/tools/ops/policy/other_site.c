@@ -1,7 +1,6 @@
 /* other_site.c: see other_site.h. */
 #include "client/tools/ops/policy/other_site.h"
 
-#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -35,13 +34,11 @@ int other_site_ask(const struct connection *own, const uint8_t cluster[16], cons
         return rc;
 
     connection_refresh(connection);
-    const struct kho_map map = policy_map(connection), own_map = policy_map(own);
-    const bool is_own = memcmp(map.cluster, own_map.cluster, sizeof map.cluster) == 0;
+    const struct kho_map map = policy_map(connection);
     if (memcmp(map.cluster, cluster, sizeof map.cluster) == 0)
         *ret_policy = policy_of_cluster(connection);
     else
-        rc = ops_fail(error, is_own ? -EADDRINUSE : KHO_ECLUSTER, "another cluster responds at %s",
-                      seeds);
+        rc = ops_fail(error, KHO_ECLUSTER, "another cluster responds at %s", seeds);
     connection_close(connection);
     return rc;
 }

@@ -8,8 +8,8 @@
 char *other_site_seeds(const struct kho_map *map);
 
 /* Gets the present policy of the cluster with this id, with the certificate and the deadline of
- * `own`. The caller frees the policy. Returns 0, an error of connection_create(), -EADDRINUSE if
- * the cluster of `own` responds at `seeds`, or KHO_ECLUSTER if a third one does. */
+ * `own`. The caller frees the policy. Returns 0, an error of connection_create(), or
+ * KHO_ECLUSTER if another cluster responds at `seeds`. */
 int other_site_ask(const struct connection *own, const uint8_t cluster[16], const char *seeds,
                    struct kho_policy *ret_policy, struct ops_error *error);
 

@@ -4,8 +4,8 @@
  * map that did it. The nodes' events between two maps then have the exact time.
  *
  * Failure: without such an event, the period reaches to the map that is further out. A site that is
- * cut off logs no outage, and its mirror may be promoted long before the fence. Unless an outage or
- * the mirror's last copy dates the failover, the period therefore reaches to the previous turn. */
+ * cut off logs no outage, and its mirror may be promoted long before the fence. Unless the mirror's
+ * last copy dates the failover, the period therefore reaches to the previous turn. */
 #include "client/tools/ops/audit/archive/sites.h"
 
 #include <internal/base/family.h>
@@ -13,6 +13,7 @@
 
 #include "client/tools/ops/audit/archive/targets.h"
 #include "client/tools/ops/base/memory.h"
+#include "client/tools/ops/cluster/reserved.h"
 
 enum {
     /* A map has its signer's time, and an event that of a node, which may get the map late. */
@@ -88,27 +89,44 @@ static void events_find(const struct search *search, struct period period, struc
         search_run(ret);
 }
 
-/* Returns true if an admin has followed the turn's collection after its fence. That is a mirror's
- * last copy, which cannot run once its target is promoted. */
-static bool was_mirrored_after(const struct search *search, const struct turn *turn,
-                               uint64_t fence_ms)
+/* Returns true if a collection has belonged to a data set. */
+static bool is_of_dataset(const struct maps *maps, uint32_t collection, uint64_t dataset)
 {
-    static const struct crypto_bytes ANY_KEY = {(const uint8_t *)"k", 1};
-    struct search feeds;
-    const int status = search_open(&feeds, search->dir);
-    feeds.period = (struct period){fence_ms, fence_ms + RETURN_MS};
-    if (status == 0 && search_add(&feeds, turn->name, ANY_KEY, false) == 0)
-        search_run(&feeds);
+    for (size_t i = 0; i < maps->collection_count; i++)
+        if (maps->collections[i].scheme.collection == collection &&
+            family_line(maps->collections[i].dataset) == dataset)
+            return true;
+    return false;
+}
 
-    bool found = false;
-    for (size_t i = 0; i < feeds.access_count; i++) {
-        const struct access *access = &feeds.accesses[i];
-        found |= access->collection == turn->collection &&
-                 (access->verbs & 1u << VERB_FOLLOWED) != 0 &&
-                 strcmp(access_sender(access).role, "admin") == 0;
+/* What an admin may have done with a key. */
+struct deed {
+    const char *key;
+    enum verb verb;
+    uint32_t collection; /* 0 for any collection of the data set */
+    struct period period;
+};
+
+/* Returns true if the archive of `search` shows the deed in the data set of a turn. */
+static bool shows_deed(const struct search *search, const struct turn *turn, struct deed deed)
+{
+    const struct crypto_bytes key = {(const uint8_t *)deed.key, strlen(deed.key)};
+    struct search found;
+    const int status = search_open(&found, search->dir);
+    found.period = deed.period;
+    if (status == 0 && search_add(&found, turn->name, key, false) == 0)
+        search_run(&found);
+
+    bool is_shown = false;
+    for (size_t i = 0; i < found.access_count; i++) {
+        const struct access *access = &found.accesses[i];
+        is_shown |= (deed.collection == 0 || access->collection == deed.collection) &&
+                    is_of_dataset(&search->maps, access->collection, turn->dataset) &&
+                    (access->verbs & 1u << deed.verb) != 0 &&
+                    strcmp(access_sender(access).role, "admin") == 0;
     }
-    search_fini(&feeds);
-    return found;
+    search_fini(&found);
+    return is_shown;
 }
 
 /* What the events between two turns show. */
@@ -147,6 +165,8 @@ struct absence {
     struct period period;     /* it ends at UINT64_MAX if the data set has not returned */
     uint64_t left_ms;         /* when it is known to have left; the period may begin earlier */
     const struct turn *first; /* the data set's first turn in its archive */
+    const struct turn
+        *arrival; /* the turn that has ended it with another site's records, or NULL */
 };
 
 struct absences {
@@ -160,13 +180,15 @@ static struct absence absence_begin(const struct search *search, const struct tu
                                     const struct shown *shown)
 {
     if (shown->fence_ms == UINT64_MAX)
-        return (struct absence){{turn->after_ms, UINT64_MAX}, turn->after_ms, first};
+        return (struct absence){{turn->after_ms, UINT64_MAX}, turn->after_ms, first, nullptr};
 
+    /* A feed after the fence is a mirror's last copy, which cannot run after the promotion. */
+    const struct deed last_copy = {
+        "k", VERB_FOLLOWED, before->collection, {shown->fence_ms, shown->fence_ms + RETURN_MS}};
     const uint64_t left_ms = shown->away.from_ms;
-    const bool is_dated =
-        left_ms < shown->fence_ms || was_mirrored_after(search, before, shown->fence_ms);
-    return (struct absence){
-        {is_dated ? left_ms : kho_min(before->at_ms, left_ms), UINT64_MAX}, left_ms, first};
+    const uint64_t from_ms =
+        shows_deed(search, before, last_copy) ? left_ms : kho_min(before->at_ms, left_ms);
+    return (struct absence){{from_ms, UINT64_MAX}, left_ms, first, nullptr};
 }
 
 /* Adds the periods in which the data set of the turn `first` was away. */
@@ -177,7 +199,10 @@ static void absences_add(struct absences *absences, const struct search *search,
     uint32_t served = first->collection; /* the latest collection that was in service */
     if (first->is_away || first->has_arrived)
         *ARRAY_PUSH(absences->items, absences->count) =
-            (struct absence){{0, first->is_away ? UINT64_MAX : first->at_ms}, 0, first};
+            (struct absence){{0, first->is_away ? UINT64_MAX : first->at_ms},
+                             0,
+                             first,
+                             first->is_away ? nullptr : first};
 
     for (const struct turn *turn = first + 1; turn < end; turn++) {
         /* A data set that never returns is away until another one serves under its name. */
@@ -185,10 +210,10 @@ static void absences_add(struct absences *absences, const struct search *search,
         if (turn->dataset != first->dataset && !succeeds)
             continue;
 
-        /* A turn that is far from the searched period needs no exact time. */
+        /* A return that is far from the searched period needs no exact time. */
         struct period reach = events_period(turn);
         reach.from_ms = kho_min(reach.from_ms, before->at_ms);
-        const struct shown shown = periods_overlap(reach, search->period)
+        const struct shown shown = turn->is_away || periods_overlap(reach, search->period)
                                        ? read_events(search, before, turn)
                                        : NOTHING_SHOWN;
         const bool has_left = !before->is_away && (turn->is_away || shown.fence_ms != UINT64_MAX);
@@ -202,8 +227,10 @@ static void absences_add(struct absences *absences, const struct search *search,
             last->period.until_ms = shown.away.until_ms != 0 ? shown.away.until_ms : turn->at_ms;
 
             /* A fence that was merely lifted has not followed the loss of the site. */
-            if (turn->collection == served)
+            if (turn->collection == served && last->left_ms != 0)
                 last->period.from_ms = last->left_ms;
+            else
+                last->arrival = turn;
         }
         served = turn->is_away ? served : turn->collection;
         before = turn;
@@ -256,8 +283,8 @@ static void unseen_fences_add(struct absences *absences, const struct search *ev
         const struct access *event = &events->accesses[i];
         if (states_of(event, &events->maps, first->dataset, "no longer fenced")) {
             if (is_unseen)
-                *ARRAY_PUSH(absences->items, absences->count) =
-                    (struct absence){{fence.from_ms, event->until_ms}, fence.from_ms, first};
+                *ARRAY_PUSH(absences->items, absences->count) = (struct absence){
+                    {fence.from_ms, event->until_ms}, fence.from_ms, first, nullptr};
             is_unseen = is_open = false;
         } else if (!is_open && states_of(event, &events->maps, first->dataset, "now fenced")) {
             fence.from_ms = event->time_ms;
@@ -267,7 +294,7 @@ static void unseen_fences_add(struct absences *absences, const struct search *ev
 
     if (is_open)
         *ARRAY_PUSH(absences->items, absences->count) =
-            (struct absence){fence, fence.from_ms, first};
+            (struct absence){fence, fence.from_ms, first, nullptr};
 }
 
 /* Returns the first turn of a data set in an archive, or NULL. */
@@ -306,29 +333,47 @@ static struct absences absences_find(const struct search *search)
 
 /* --- Several sites ---------------------------------------------------------------------------- */
 
-/* Returns since when an archive's cluster is known to have the data set, or 0 if it began there. */
-static uint64_t held_since_ms(const struct turn *first)
+/* Returns true if a promotion or a restore has brought the turn's data set from the cluster of
+ * `source` to that of `search`, at or after a time. `collection` is as in struct deed. */
+static bool came_from(const struct search *search, const struct turn *turn, uint32_t collection,
+                      const struct search *source, uint64_t since_ms)
 {
-    return first->is_away || first->has_arrived ? first->at_ms : 0;
+    char key[HEALTH_KEY_SIZE];
+    cluster_key(SOURCE_KEY_PREFIX, source->head.cluster.bytes, key);
+    return shows_deed(search, turn,
+                      (struct deed){key, VERB_FOUND_NOTHING, collection, {since_ms, UINT64_MAX}});
 }
 
-/* Returns true if another archive's cluster is the one that an absence leads to. That rules out a
- * cluster in which a restore was merely tried earlier. */
-static bool stands_in(const struct search *other, const struct absences *others,
+/* Returns true if the cluster of `other` has had the data set during an absence of `search`. */
+static bool stands_in(const struct search *other, const struct search *search,
                       const struct absence *absence)
 {
     const struct turn *theirs = first_turn(other, absence->first->dataset);
     if (theirs == nullptr || other->target_count == 0)
         return false;
-    if (absence->left_ms == 0)
-        return held_since_ms(theirs) < held_since_ms(absence->first);
+    if (absence->arrival != nullptr)
+        return came_from(search, absence->arrival, absence->arrival->collection, other,
+                         absence->period.from_ms);
 
-    /* If the other site had left for good, a third one has taken over from this one. */
+    /* A mirror's target that was never promoted leaves it to the other archive to show gaps. */
+    if (absence->left_ms == 0 && (!theirs->is_away || theirs->at_ms < absence->first->at_ms) &&
+        !came_from(search, absence->first, 0, other, 0))
+        return true;
+
+    /* A restore from before the site has left was merely a trial. */
+    return came_from(other, theirs, 0, search,
+                     other->maps.has_mirrored ? absence->period.from_ms : absence->left_ms);
+}
+
+/* Returns true if the data set has left another site for good, after it had left this one for good.
+ * That site's own absence then shows what is missing. */
+static bool has_moved_on(const struct absences *others, const struct absence *absence)
+{
     for (const struct absence *one = others->items; one < others->items + others->count; one++)
-        if (one->first == theirs && one->period.until_ms == UINT64_MAX && one->left_ms != 0 &&
-            one->left_ms <= absence->left_ms)
-            return false;
-    return other->maps.has_mirrored || !theirs->has_arrived || theirs->at_ms >= absence->left_ms;
+        if (one->first->dataset == absence->first->dataset && one->period.until_ms == UINT64_MAX &&
+            one->left_ms > absence->period.from_ms)
+            return absence->period.until_ms == UINT64_MAX;
+    return false;
 }
 
 /* `all` has the absences of each site, and `absences` those of `search`. */
@@ -341,12 +386,16 @@ static void gaps_add(const struct search *first, const struct absences *all, str
         const struct absence *absence = &absences->items[i];
         struct period open = absence->period;
         bool is_covered = false;
+        if (!periods_overlap(open, searched))
+            continue;
+
         const struct absences *others = all;
         for (const struct search *other = first; other != nullptr; other = other->next, others++) {
-            if (other == search || !stands_in(other, others, absence))
+            if (other == search || !stands_in(other, search, absence))
                 continue;
             const uint64_t collected_ms = sites_collected_ms(&other->head);
-            is_covered |= collected_ms >= kho_min(open.until_ms, search->until_ms);
+            is_covered |= collected_ms >= kho_min(open.until_ms, search->until_ms) ||
+                          has_moved_on(others, absence);
             open.from_ms = kho_max(open.from_ms, collected_ms);
         }
 

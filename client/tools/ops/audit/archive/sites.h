@@ -2,8 +2,15 @@
  * the searches of several sites.
  *
  * A data set is *away* while it is fenced or a mirror's copy, and before a restore or a mirror has
- * brought it to the cluster. The accesses of that time are in another cluster's archive. No archive
- * names that cluster, so one that has served between two searched sites can go unnoticed. */
+ * brought it to the cluster. The accesses of that time are in another cluster's archive.
+ *
+ * A promotion and a restore look up a key that consists of SOURCE_KEY_PREFIX and the id of the
+ * cluster from which the collection has come. An archive closes another one's gap only if such an
+ * entry links the two, so a site that has served between them stays a gap.
+ *
+ * A site logs nothing when a mirror of it is promoted or a backup of it is restored. Its archive
+ * therefore shows no failover before its fence, and no second site that has served beside the one
+ * that is searched. */
 #ifndef KHO_CLIENT_TOOLS_OPS_AUDIT_ARCHIVE_SITES_H
 #define KHO_CLIENT_TOOLS_OPS_AUDIT_ARCHIVE_SITES_H
 

@@ -743,8 +743,7 @@ static int back_up_rules(struct backup *backup, struct ops_error *error)
     if (rc == 0 && !options->accept_new)
         rc = succession_check_cluster(&catalog, &backup->map, error);
     if (rc == 0)
-        rc = handover_check(&catalog, backup->remote.connection, &backup->policy,
-                            options->accept_new, error);
+        rc = handover_check(&catalog, &backup->remote, &backup->policy, options->accept_new, error);
     if (rc == 0)
         rc = handover_begin(&catalog, backup->map.cluster, error);
     if (rc == 0)

@@ -97,11 +97,6 @@ static int judge_owner(const struct catalog *catalog, const struct connection *c
     const int status = other_site_ask(connection, saved->cluster, seeds, &owner, &failure);
     const char *in_service = find_in_service(catalog, &owner, policy);
 
-    /* A promotion needs a source that is fenced or declared lost, and only a mirror's target has
-     * the mirror's collection. */
-    const bool is_gone =
-        is_lost || status == -EADDRINUSE || policy_collection(policy, MIRROR_COLLECTION) != nullptr;
-
     int rc = 0;
     if (in_service != nullptr) {
         rc = ops_fail(error, OPS_EFOREIGN,
@@ -111,7 +106,7 @@ static int judge_owner(const struct catalog *catalog, const struct connection *c
         ops_detail(error, "if this is a test cluster, back it up to another directory");
         ops_detail(error, "if it replaces that cluster, first run 'kho cluster fence --cluster %s'",
                    shell_word(seeds).text);
-    } else if (!is_gone && !has_stepped_down(&owner)) {
+    } else if (!is_lost && !has_stepped_down(&owner)) {
         /* An owner that has dropped its collections may be about to restore them. */
         rc = ops_fail(error, OPS_EFOREIGN,
                       "nothing was backed up, because %s belongs to another cluster, which %s",
@@ -131,10 +126,10 @@ static int judge_owner(const struct catalog *catalog, const struct connection *c
     return rc;
 }
 
-int handover_check(const struct catalog *catalog, const struct connection *connection,
+int handover_check(const struct catalog *catalog, struct remote *remote,
                    const struct kho_policy *policy, bool is_lost, struct ops_error *error)
 {
-    const struct kho_map own = policy_map(connection);
+    const struct kho_map own = policy_map(remote->connection);
     const struct catalog_entry *newest = find_other_owner(catalog, own.cluster);
     if (newest == nullptr)
         return 0;
@@ -147,8 +142,12 @@ int handover_check(const struct catalog *catalog, const struct connection *conne
         if (rc != 0)
             ops_fail(error, rc, "cannot read the map in %s: %s", newest->path, ops_strerror(rc));
     }
+
+    /* An owner that has written a point since the declaration has returned. */
+    if (rc == 0 && !is_lost)
+        is_lost = remote_declared_lost_ms(remote, saved.cluster) > file.reader.point.started_ms;
     if (rc == 0)
-        rc = judge_owner(catalog, connection, policy, &saved, is_lost, error);
+        rc = judge_owner(catalog, remote->connection, policy, &saved, is_lost, error);
     catalog_file_close(&file);
     return rc;
 }

@@ -1,19 +1,20 @@
 /* handover.h: lets a backup directory pass from one cluster to another.
  *
  * A directory belongs to the cluster that has written its latest policy, the *owner*. Another
- * cluster gets it only if the owner is out of service or lost. The new cluster may lack erasures
+ * cluster gets it only if the owner is fenced or declared lost. The new cluster may lack erasures
  * that its predecessors have saved, so each backup looks for those until one finds none. */
 #ifndef KHO_CLIENT_TOOLS_OPS_BACKUP_CREATE_HANDOVER_H
 #define KHO_CLIENT_TOOLS_OPS_BACKUP_CREATE_HANDOVER_H
 
 #include "client/tools/ops/backup/repository/catalog.h"
+#include "client/tools/ops/copy/remote.h"
 #include "client/tools/ops/policy/document.h"
 
-/* Returns 0 if the connection's cluster, which has `policy`, is the owner or may become it. Unless
+/* Returns 0 if the remote's cluster, which has `policy`, is the owner or may become it. Unless
  * it is the owner, this asks the owner, and fails with OPS_EFOREIGN if that is in service. An owner
- * that does not respond counts as lost only with `is_lost`, after the promotion of a mirror, or if
- * the new cluster has its addresses. The caller holds CATALOG_RULES. */
-int handover_check(const struct catalog *catalog, const struct connection *connection,
+ * that shows no fence counts as lost only with `is_lost`, or if a promotion has declared that since
+ * the owner's last point. The caller holds CATALOG_RULES. */
+int handover_check(const struct catalog *catalog, struct remote *remote,
                    const struct kho_policy *policy, bool is_lost, struct ops_error *error);
 
 /* If the cluster is not the owner yet, this durably notes that its erasures must be checked. Call

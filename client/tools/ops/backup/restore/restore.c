@@ -287,6 +287,16 @@ static void keep_layout(struct restore_plan *plan, const struct restore_item *it
         csv_layout_inherit(connection, replaced->id, item->settings.id, plan->options->observer);
 }
 
+/* The source is the last cluster that has saved the data set, because that has served after the
+ * cluster of any earlier point. */
+static void log_source(struct restore_plan *plan, const struct restore_item *item)
+{
+    const struct catalog_entry *latest = inventory_latest(&plan->inventory, item->settings.dataset);
+    if (latest != NULL && restore_creates(item) && item->settings.kind == KHO_COLLECTION_ORDINARY)
+        remote_log_source(&plan->remote, item->name,
+                          inventory_point(&plan->inventory, latest)->header.cluster);
+}
+
 /* The switch stands even if this fails, so the restore goes on, and only the item shows that. */
 static int after_switch(struct restore_plan *plan, struct restore_item *item,
                         struct ops_error *error)
@@ -294,6 +304,7 @@ static int after_switch(struct restore_plan *plan, struct restore_item *item,
     struct connection *connection = plan->remote.connection;
     if (!is_whole(plan) && item->copied.point != NULL)
         (void)remote_report(&plan->remote, HEALTH_PREFIX_RESTORE, item->name, NULL, true);
+    log_source(plan, item);
     int rc = apply_later_erasures(plan, item, item->name, error);
 
     /* The backup may know erasures that never ran in this cluster, as after a failover. */
