@@ -41,7 +41,7 @@ foreach(call shard_create shard_destroy shard_start shard_accepted shard_receive
 endforeach()
 target_link_libraries(kho-failures PRIVATE kho_flags kho_admin_failing kho_node_driver_failing
   kho_node_core_failing kho_admin_core_failing kho_client_core_failing kho_security kho_test_medium
-  kho_ops_failing PkgConfig::JANSSON PkgConfig::UV PkgConfig::URING kho_program
+  kho_ops_failing PkgConfig::UTF8PROC PkgConfig::JANSSON PkgConfig::UV PkgConfig::URING kho_program
   PkgConfig::LZ4 PkgConfig::ZSTD PkgConfig::XXHASH Threads::Threads ${CMAKE_DL_LIBS})
 
 # The stride limits the run time; the default, --stride 1, tries every N. failure.sites makes every
