@@ -212,7 +212,7 @@ bool names_is_outdated(const struct map *map, struct name_row row, uint32_t unti
 {
     if (row.added_s > until_s)
         return false;
-    if (row.role == NAME_RELEASED || row.role == NAME_WITHDRAWN)
+    if (row.role == NAME_RELEASED || row.role == NAME_WITHDRAWN || row.role == NAME_MERGED)
         return true;
     if (family_is_root(row.dataset) && presence_of(map, row.dataset).has_family)
         return false;

@@ -4,7 +4,8 @@
  * rows are in the map's additions (feature.h), from the oldest to the newest.
  *
  *   off len field
- *     0   8 hash     name_hash() of the name, or family_line() for NAME_WITHDRAWN
+ *     0   8 hash     name_hash() of the name, family_line() for NAME_WITHDRAWN, or for
+ *                    NAME_MERGED the complement of the data set that has been merged
  *     8   8 dataset  that of the last collection with the name (family.h)
  *    16   4 renamed  the id of the collection whose rename has given the name up, 0, or
  *                    NAME_FORGOTTEN (api/names.h)
@@ -25,10 +26,11 @@
 enum { NAME_ROW_SIZE = 25, NAME_ROWS_MAX = 2560 };
 
 enum name_role {
-    NAME_OWN,      /* the data set's own name. That of a root is its family's main name */
-    NAME_FORMER,   /* a former main name */
-    NAME_RELEASED, /* that of a legal hold which has been released */
-    NAME_WITHDRAWN /* no name: this cluster has withdrawn a grant on the data set */
+    NAME_OWN,       /* the data set's own name. That of a root is its family's main name */
+    NAME_FORMER,    /* a former main name */
+    NAME_RELEASED,  /* that of a legal hold which has been released */
+    NAME_WITHDRAWN, /* no name: this cluster has withdrawn a grant on the data set */
+    NAME_MERGED     /* no name: another family has joined that of the data set */
 };
 
 struct name_row {
@@ -59,6 +61,12 @@ static inline bool name_is_internal(const char *name)
 static inline uint64_t name_default_dataset(const uint8_t cluster[16], uint64_t hash)
 {
     return XXH3_64bits_withSeed(cluster, 16, hash) | 1;
+}
+
+/* Returns the row that leads an export of the family of `from` to the erasures of `to`. */
+static inline struct name_row name_row_merged(uint64_t from, uint64_t to)
+{
+    return (struct name_row){.hash = ~from, .dataset = to, .role = NAME_MERGED};
 }
 
 static inline struct name_row name_row_at(struct name_rows rows, size_t index)

@@ -298,6 +298,56 @@ def test_an_export_follows_its_collection_into_the_family_of_a_namesake(main, ne
     assert values(other, "archive") == ["", "other"]
 
 
+@pytest.mark.parametrize("as_copy", (False, True))
+def test_an_export_of_another_cluster_follows_its_collection_into_the_family_of_a_namesake(main, new, as_copy):
+    main.kho("export", "cases", "old.kho")
+    other = new()
+    if as_copy:
+        fill(other, "cases", "other")
+        other.restore("cases", "--as", "same", "--same-people")
+    else:
+        other.restore("cases")
+        third = new()
+        fill(third, "cases", "third")
+        other.kho("cluster", "fence", "--yes")
+        mirror(third, other, "cases", "--take-over", "--same-people")
+        promote(other, third, "cases", "--accept-grants", "--yes")
+    erase(other, "cases")
+
+    say("a restored cluster knows of the merge too")
+    other.kho("backup", "create", "later", *KEY)
+    rebuilt = new()
+    rebuilt.kho("restore", "later", *KEY, "--yes")
+    for cluster in other, rebuilt:
+        assert "p1 is left out" in cluster.kho("import", "archive", "old.kho", "--create", expect=8).text
+        assert values(cluster, "archive") == ONLY_SECOND
+
+
+def test_an_export_does_not_follow_its_forgotten_name(main):
+    main.kho("export", "cases", "old.kho")
+    main.kho("collection", "drop", "cases", "--permanent", "--yes")
+    main.kho("trash", "forget", "cases", "--yes")
+    fill(main, "drafts", "draft")
+    rename(main, "drafts", "cases")
+    erase(main, "cases")
+    main.kho("import", "archive", "old.kho", "--create")
+    assert values(main, "archive") == BOTH
+
+
+def test_an_import_says_that_the_cluster_lacks_the_erasures_of_an_export(main, new):
+    unknown = "does not know the exported collection"
+    main.kho("export", "cases", "old.kho")
+    assert unknown not in text(main.kho("import", "own", "old.kho", "--create"))
+    erase(main, "cases")
+    back_up(main, "cases")
+
+    other = new()
+    assert text(other.kho("import", "moved", "old.kho", "--create")).count(unknown) == 1
+    other.restore("cases")
+    assert unknown not in text(other.kho("import", "archive", "old.kho", "--create", expect=8))
+    assert values(other, "archive") == ONLY_SECOND
+
+
 def test_an_import_lists_every_key_that_reinstate_would_store(main):
     keys = ["k%d" % number for number in range(101)]
     main.kho("erase", "cases", *keys, "--accept-absent", "--receipt", "receipts")

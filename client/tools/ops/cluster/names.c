@@ -10,6 +10,7 @@
 #include "client/tools/ops/base/memory.h"
 #include "client/tools/ops/cluster/reserved.h"
 #include "client/tools/ops/cluster/topology.h"
+#include "client/tools/ops/identity/sightings.h"
 
 /* --- Vacancies -------------------------------------------------------------------------------- */
 
@@ -263,40 +264,47 @@ struct collection_size names_measure_family(struct connection *connection, uint6
 }
 
 struct heir_search {
-    const uint8_t *cluster;
-    uint64_t dataset, heir;
+    struct datasets found;
+    uint64_t dataset; /* the one whose heirs are sought */
+    bool is_known;
 };
 
 static void heir_cb(struct name_row row, bool in_use, void *arg)
 {
     struct heir_search *search = arg;
-    const uint64_t created = name_default_dataset(search->cluster, row.hash);
+    const bool is_heir = row.role == NAME_MERGED && family_akin(~row.hash, search->dataset);
     (void)in_use;
-    if (family_akin(created, search->dataset) && !name_dataset_is_reissued(row.dataset, created))
-        search->heir = row.dataset;
+    search->is_known |= is_heir || family_akin(row.dataset, search->dataset);
+    if (is_heir)
+        dataset_note(&search->found, row.dataset);
 }
 
-uint64_t names_follow_dataset(const struct connection *connection, uint64_t dataset)
+struct datasets names_follow_dataset(const struct connection *connection, uint64_t dataset)
 {
     struct kho_map map;
-    if (dataset == 0 || !topology_map(connection->client, &map))
-        return dataset;
+    struct heir_search search = {.is_known = false};
+    if (!topology_map(connection->client, &map))
+        return search.found;
 
-    /* A distrust may have given the family other ids (R14.15). */
-    bool has_family = false;
+    /* An heir may have been merged in its turn, so the list grows while it is read. */
+    dataset_note(&search.found, dataset);
+    for (size_t i = 0; i < search.found.count; i++) {
+        search.dataset = search.found.ids[i];
+        kho_map_names(&map, 0, heir_cb, &search);
+    }
+
+    /* A distrust may have given each family other ids (R14.15). */
     for (uint32_t i = 0; i < map.collection_count; i++) {
         struct kho_map_collection one;
         kho_map_collection(&map, i, &one);
-        dataset = family_follow(dataset, one.dataset);
-        has_family |= family_akin(dataset, one.dataset);
+        search.is_known |= family_akin(dataset, one.dataset);
+        for (size_t k = 0; k < search.found.count; k++)
+            search.found.ids[k] = family_follow(search.found.ids[k], one.dataset);
     }
 
-    /* If the family has joined a namesake's, only the name that it was created under leads there.
-     */
-    struct heir_search search = {.cluster = map.cluster, .dataset = dataset, .heir = dataset};
-    if (!has_family)
-        kho_map_names(&map, 0, heir_cb, &search);
-    return search.heir;
+    if (!search.is_known)
+        search.found.count = 0;
+    return search.found;
 }
 
 /* --- Other clusters --------------------------------------------------------------------------- */

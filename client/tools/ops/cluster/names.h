@@ -9,6 +9,7 @@
 #include <internal/api/names.h>
 
 #include "client/tools/ops/cluster/collection.h"
+#include "client/tools/ops/identity/identity.h"
 
 /* Fails with OPS_EUSAGE if an admin may not give the name to a collection of this data set.
  * `subject` names that collection in the message. */
@@ -37,9 +38,9 @@ void names_note_copy(const struct connection *connection, const char *name,
  * and its ledgers. It cannot fail. */
 struct collection_size names_measure_family(struct connection *connection, uint64_t dataset);
 
-/* Returns the data set that has the erasures of `dataset` today, which is usually that one itself.
- * It returns 0 for 0. */
-uint64_t names_follow_dataset(const struct connection *connection, uint64_t dataset);
+/* Returns the data sets that have the erasures of `dataset` today: that one, and those whose
+ * families it has joined. There are none if the cluster does not know its family. */
+struct datasets names_follow_dataset(const struct connection *connection, uint64_t dataset);
 
 /* Adds the rows that the map lacks. It needs an admin. It fails with -EXFULL if only some fit. That
  * must not stop a restore or a mirror, but it makes them incomplete. */

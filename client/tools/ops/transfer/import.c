@@ -936,13 +936,22 @@ static void consider_origin(struct import *im)
     if (guard == NULL || im->options->splitter.format != &format_records || !read_next_record(im))
         return;
 
-    const uint64_t origin =
-        names_follow_dataset(guard->connection, im->source.reader.splitter.dataset);
-    if (origin == 0 || family_same(origin, ledger_dataset_of(guard->connection, guard->collection)))
-        return;
+    const uint64_t exported = im->source.reader.splitter.dataset;
+    const struct datasets origins = names_follow_dataset(guard->connection, exported);
+    if (exported != 0 && origins.count == 0)
+        ops_warn(im->options->observer,
+                 "this cluster does not know the exported collection, so people who were erased "
+                 "there after the export would return; to get its ledger, restore it with 'kho "
+                 "restore' before the import, or else repeat those erasures here");
 
     struct ops_error failure;
-    const int rc = ledger_load(&guard->view.found, guard->connection, origin, &failure);
+    const uint64_t own = ledger_dataset_of(guard->connection, guard->collection);
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && i < origins.count; i++)
+        if (!family_same(origins.ids[i], own))
+            rc = ledger_load(&guard->view.found, guard->connection, origins.ids[i], &failure);
+    free(origins.ids);
+
     im->accepted = ledger_view_newest(&guard->view);
     if (rc == 0 || (rc == KHO_EDENIED && im->options->reinstate))
         return;

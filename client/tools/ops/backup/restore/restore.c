@@ -10,6 +10,8 @@
  * earlier point. Otherwise it discards the copy. */
 #include "client/tools/ops/backup/restore/restore.h"
 
+#include <internal/base/family.h>
+
 #include "client/tools/ops/backup/check/check.h"
 #include "client/tools/ops/backup/create/recovery_point.h"
 #include "client/tools/ops/backup/create/saved_layouts.h"
@@ -150,6 +152,15 @@ static int carry_names(struct restore_plan *plan, struct ops_error *error)
         if (saved != NULL)
             rc = names_carry(plan->remote.connection, saved->bytes, saved->len, dataset, arrives,
                              error);
+    }
+
+    /* The map shows no merge by itself if only the backup has had the other family. */
+    for (size_t i = 0; rc == 0 && options->same_people && i <= plan->namesakes.count; i++) {
+        const uint64_t other =
+            i > 0 ? plan->namesakes.ids[i - 1] : plan->items[0].chain.point.dataset;
+        const struct name_row merged = name_row_merged(other, dataset);
+        if (!family_akin(other, dataset))
+            rc = names_adopt(plan->remote.connection, &merged, 1, error);
     }
     if (rc != -EXFULL)
         return rc;
