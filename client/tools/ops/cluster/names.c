@@ -19,19 +19,14 @@ struct vacancy_query {
     uint64_t dataset;
 };
 
-uint64_t names_parse_vacancy(const struct kho_result *note)
-{
-    char text[17] = "";
-    if (note->status == 0 && note->value_len > 0)
-        memcpy(text, note->value, kho_min(note->value_len, sizeof text - 1));
-    return strtoull(text, NULL, 16);
-}
-
 static void vacancy_cb(struct kho *client, const struct kho_result *note, size_t count, void *arg)
 {
     struct vacancy_query *query = arg;
+    char text[17] = "";
     (void)count;
-    query->dataset = names_parse_vacancy(note);
+    if (note->status == 0 && note->value_len > 0)
+        memcpy(text, note->value, kho_min(note->value_len, sizeof text - 1));
+    query->dataset = strtoull(text, NULL, 16);
     waited_status_cb(client, note->status, &query->waited);
 }
 

@@ -58,7 +58,5 @@ int names_carry(struct connection *connection, const void *map, size_t len, uint
  * name. No rename writes one. This finds its data set, or else 0. It needs an admin. */
 int names_find_vacancy(struct connection *connection, const char *name, uint64_t *ret_dataset,
                        struct ops_error *error);
-/* Returns the data set in the value of such a note, or 0. */
-uint64_t names_parse_vacancy(const struct kho_result *note);
 
 #endif

@@ -140,32 +140,27 @@ static int find_candidates(struct search *search, struct connection *connection,
     return 0;
 }
 
-static size_t count_candidates(const struct search *search, enum own_record own)
-{
-    size_t count = 0;
-    for (size_t i = 0; i < search->count; i++)
-        count += search->candidates[i].own == own;
-    return count;
-}
-
-/* Lists the keys that a refusal is about, and returns its status. */
-static int name_candidates(const struct search *search, enum own_record own,
-                           const struct rename *rename)
+/* Lists the keys that a refusal is about, and returns their number. */
+static size_t name_candidates(const struct search *search, enum own_record own,
+                              const struct rename *rename)
 {
     struct key_text text;
-    for (const struct candidate *one = search->candidates; one < search->candidates + search->count;
-         one++)
+    size_t count = 0;
+    for (size_t i = 0; i < search->count; i++) {
+        const struct candidate *one = &search->candidates[i];
         if (one->own == own)
             ops_warn(rename->observer, "erased key: %s", key_escape(one->key, one->key_len, &text));
-    return OPS_EUSAGE;
+        count += one->own == own;
+    }
+    return count;
 }
 
 static int check_consent(const struct search *search, const struct rename *rename,
                          struct ops_error *error)
 {
     struct small_text text;
-    size_t count = count_candidates(search, OWN_NONE);
-    if (count > 0 && !rename->erase_again) {
+    size_t count = rename->erase_again ? 0 : name_candidates(search, OWN_NONE, rename);
+    if (count > 0) {
         ops_fail(
             error, OPS_EUSAGE,
             "'%s' would bring back %s %s%s erased under the name '%s'; choose another name, or add "
@@ -179,22 +174,20 @@ static int check_consent(const struct search *search, const struct rename *renam
             ops_detail(
                 error,
                 "to keep a new registration, delete it, and store it again after the rename");
-        return name_candidates(search, OWN_NONE, rename);
+        return OPS_EUSAGE;
     }
 
     /* These cannot be erased, because the entry would also suppress the new registration. No
      * option overrides the refusal, because a script would pass it without knowing the values. */
-    count = count_candidates(search, OWN_OTHER_VALUE);
-    if (count > 0) {
-        ops_fail(error, OPS_EUSAGE,
-                 "'%s' has other values for %s key%s that '%s' has erased and stored again, and "
-                 "those may be the erased values; check the names, and if they are right, copy "
-                 "these records again unchanged, or delete them from '%s', and store any converted "
-                 "values after the rename",
-                 rename->from, human_count(count, &text), plural(count), search->owner,
-                 rename->from);
-        return name_candidates(search, OWN_OTHER_VALUE, rename);
-    }
+    count = name_candidates(search, OWN_OTHER_VALUE, rename);
+    if (count > 0)
+        return ops_fail(
+            error, OPS_EUSAGE,
+            "'%s' has other values for %s key%s that '%s' has erased and stored again, and "
+            "those may be the erased values; check the names, and if they are right, copy "
+            "these records again unchanged, or delete them from '%s', and store any converted "
+            "values after the rename",
+            rename->from, human_count(count, &text), plural(count), search->owner, rename->from);
     return 0;
 }
 

@@ -10,7 +10,6 @@
 
 #include "client/tools/ops/cluster/collection.h"
 #include "client/tools/ops/policy/document.h"
-#include "client/tools/ops/policy/policy.h"
 
 /* Returns the policy in a point. It is empty if `entry` is NULL or cannot be read. A point that
  * cannot be opened causes a warning. */
@@ -58,12 +57,9 @@ static int check_root_is_known(const struct restore_plan *plan, const struct res
     const struct kho_policy *target = &plan->inventory.heads[0].policy;
     struct root_search search = {dataset,
                                  ledger_root_of(target, dataset) != family_default_root(dataset)};
-    struct kho_map map = policy_map(plan->remote.connection);
-    kho_map_names(&map, dataset, root_cb, &search);
-    for (size_t h = 1; h < plan->inventory.head_count; h++) {
-        const struct policy_source *saved = plan->inventory.heads[h].source;
-        if (saved != NULL && kho_map_decode(saved->bytes, saved->len, &map) == 0)
-            kho_map_names(&map, dataset, root_cb, &search);
+    for (size_t h = 0; h < plan->inventory.head_count; h++) {
+        const struct kho_map map = restore_head_map(plan, &plan->inventory.heads[h]);
+        kho_map_names(&map, dataset, root_cb, &search);
     }
 
     if (search.found)

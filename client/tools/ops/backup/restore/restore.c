@@ -149,9 +149,8 @@ static int carry_names(struct restore_plan *plan, struct ops_error *error)
     int rc = 0;
     for (size_t h = 1; rc == 0 && h < plan->inventory.head_count; h++) {
         const struct policy_source *saved = plan->inventory.heads[h].source;
-        if (saved != NULL)
-            rc = names_carry(plan->remote.connection, saved->bytes, saved->len, dataset, arrives,
-                             error);
+        rc =
+            names_carry(plan->remote.connection, saved->bytes, saved->len, dataset, arrives, error);
     }
 
     /* The map shows no merge by itself if only the backup has had the other family. */
@@ -184,11 +183,10 @@ static int adopt(struct restore_plan *plan, struct restore_item *item, struct op
 
     struct connection *connection = plan->remote.connection;
     int rc = ledger_store(&item->ledger, connection, item->settings.dataset, error);
-    for (size_t i = 0; rc == 0 && i < plan->inventory.head_count; i++) {
-        const struct policy_source *saved = plan->inventory.heads[i].source;
-        if (saved != NULL)
-            rc = ledger_adopt_markers(connection, item->settings.dataset, saved->bytes, saved->len,
-                                      error);
+    for (size_t h = 1; rc == 0 && h < plan->inventory.head_count; h++) {
+        const struct policy_source *saved = plan->inventory.heads[h].source;
+        rc = ledger_adopt_markers(connection, item->settings.dataset, saved->bytes, saved->len,
+                                  error);
     }
     return rc;
 }

@@ -66,6 +66,11 @@ static void selectors_init(struct restore_keys *keys)
 {
     KHO_ASSERT(keys->wanted_count > 0);
     keys->forms = abort_if_null(calloc(keys->wanted_count, sizeof *keys->forms));
+    keys->blocks = (struct point_selection){.separator = item_of(keys)->settings.separator,
+                                            .groups = keys->groups};
+    keys->chain = item_of(keys)->chain;
+    keys->chain.wanted = &keys->blocks;
+
     for (size_t i = 0; i < keys->wanted_count; i++) {
         const struct kho_item *wanted = &keys->wanted[i];
         struct key_forms *forms = &keys->forms[i];
@@ -77,9 +82,12 @@ static void selectors_init(struct restore_keys *keys)
 
         *ARRAY_PUSH(keys->selectors, keys->selector_count) =
             selector_of(keys, wanted->key, wanted->key_len);
-        if (forms->has_uuid)
+        point_selection_add(&keys->blocks, wanted->key, wanted->key_len);
+        if (forms->has_uuid) {
             *ARRAY_PUSH(keys->selectors, keys->selector_count) =
                 (struct selector){.bytes = forms->uuid, .len = UUID_SIZE};
+            point_selection_add(&keys->blocks, forms->uuid, UUID_SIZE);
+        }
     }
     qsort(keys->selectors, keys->selector_count, sizeof *keys->selectors, selector_compare);
 }
@@ -153,43 +161,6 @@ static bool block_cb(void *arg, const struct point_block *block)
         if (is_wanted(keys, one))
             remember(keys, one);
     return true;
-}
-
-/* Returns the chain, limited to the blocks that may have wanted keys. The caller releases
- * *ret_wanted, which the chain refers to. */
-static struct point_chain wanted_chain(const struct restore_keys *keys,
-                                       struct point_selection *ret_wanted)
-{
-    struct point_chain chain = item_of(keys)->chain;
-    *ret_wanted = (struct point_selection){.separator = item_of(keys)->settings.separator,
-                                           .groups = keys->groups};
-    for (size_t i = 0; i < keys->wanted_count; i++) {
-        point_selection_add(ret_wanted, keys->wanted[i].key, keys->wanted[i].key_len);
-        if (keys->forms[i].has_uuid)
-            point_selection_add(ret_wanted, keys->forms[i].uuid, UUID_SIZE);
-    }
-    chain.wanted = ret_wanted;
-    return chain;
-}
-
-/* Passes the blocks that may have wanted keys to `visit`. */
-static int read_wanted(struct restore_keys *keys, catalog_visit_fn visit, struct ops_error *error)
-{
-    struct point_selection wanted;
-    const struct point_chain chain = wanted_chain(keys, &wanted);
-    int rc = catalog_read_chain(&chain, visit, keys, keys->plan->options->observer, error);
-    point_selection_fini(&wanted);
-    return rc;
-}
-
-static int find_undated(struct restore_keys *keys, struct ops_error *error)
-{
-    struct point_selection wanted;
-    const struct point_chain chain = wanted_chain(keys, &wanted);
-    int rc = undated_keys_find(&keys->plan->items[0].undated, &chain, &keys->plan->inventory,
-                               keys->plan->remote.connection, is_wanted, keys, error);
-    point_selection_fini(&wanted);
-    return rc;
 }
 
 /* Forgets the keys that the backup has as deleted, and marks the selectors of the others. */
@@ -476,14 +447,15 @@ static int check_in_service(const struct restore_keys *keys, struct ops_error *e
 
 int restore_keys_plan(struct restore_keys *keys, struct ops_error *error)
 {
-    const struct restore_item *item = item_of(keys);
+    struct restore_item *item = item_of(keys);
     selectors_init(keys);
     audit_pacer_init(&keys->pacer, audit_pace_of(&item->settings));
     int rc = check_in_service(keys, error);
     if (rc == 0)
-        rc = read_wanted(keys, block_cb, error);
+        rc = catalog_read_chain(&keys->chain, block_cb, keys, keys->plan->options->observer, error);
     if (rc == 0)
-        rc = find_undated(keys, error);
+        rc = undated_keys_find(&item->undated, &keys->chain, &keys->plan->inventory,
+                               keys->plan->remote.connection, is_wanted, keys, error);
 
     object_store_init(&keys->store, keys->plan->remote.queue, &item->settings);
     keys->store.collection = item->name;
@@ -579,7 +551,9 @@ static int upload_all(struct restore_keys *keys, struct ops_error *error)
                   error);
         any = true;
     }
-    return rc == 0 && any ? read_wanted(keys, upload_cb, error) : rc;
+    if (rc != 0 || !any)
+        return rc;
+    return catalog_read_chain(&keys->chain, upload_cb, keys, keys->plan->options->observer, error);
 }
 
 static int is_as_planned(const struct object *current, void *arg)
@@ -702,6 +676,7 @@ void restore_keys_fini(struct restore_keys *keys)
     free(keys->keys);
     free(keys->forms);
     free(keys->selectors);
+    point_selection_fini(&keys->blocks);
     key_set_fini(&keys->indexes);
     guard_fini(&keys->guard);
 }

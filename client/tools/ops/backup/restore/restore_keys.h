@@ -63,7 +63,9 @@ struct restore_keys {
     struct key_forms *forms;    /* one per wanted key */
     struct selector *selectors; /* one per form of a wanted key, sorted */
     size_t selector_count;
-    struct key_set indexes; /* has the index of each element of `keys` */
+    struct point_selection blocks; /* those that may have wanted keys */
+    struct point_chain chain;      /* the item's, limited to `blocks` */
+    struct key_set indexes;        /* has the index of each element of `keys` */
     struct object_store store;
     struct guard guard;
     struct audit_pacer pacer;

@@ -246,10 +246,9 @@ static enum restore_action action_without_backup(const struct restore_plan *plan
 
     /* The job skips the copy from a trial restore on purpose, so its absence is no failure. Only
      * grants tell that a copy is unused, and an insecure cluster has none. */
-    struct kho_map map;
-    bool unused = head->source != NULL &&
-                  kho_map_decode(head->source->bytes, head->source->len, &map) == 0 &&
-                  rules_counts(&map).grant_count > 0 && unused_copy_in_map(&map, listed->dataset);
+    const struct kho_map map = restore_head_map(plan, head);
+    const bool unused =
+        rules_counts(&map).grant_count > 0 && unused_copy_in_map(&map, listed->dataset);
     return unused ? RESTORE_UNUSED : RESTORE_MISSING;
 }
 
@@ -552,15 +551,14 @@ static bool is_users_collection(const struct kho_collection_info *one)
            !collection_is_reserved(one->name);
 }
 
-/* Returns true if the target has the data set in use, or if an item already stands for it. */
-static bool is_covered(const struct restore_plan *plan, uint64_t dataset)
+/* Returns true if an item stands for the data set. */
+static bool has_item(const struct restore_plan *plan, uint64_t dataset)
 {
-    const uint64_t present = timeline_last_successor(&plan->inventory.timeline, dataset);
-    bool covered = policy_current(&target_head(plan)->policy, present) != NULL;
     for (size_t i = 0; i < plan->item_count; i++)
-        covered |= plan->items[i].settings.kind == KHO_COLLECTION_ORDINARY &&
-                   family_same_line(plan->items[i].settings.dataset, dataset);
-    return covered;
+        if (plan->items[i].settings.kind == KHO_COLLECTION_ORDINARY &&
+            family_same_line(plan->items[i].settings.dataset, dataset))
+            return true;
+    return false;
 }
 
 /* Returns true if the target has dropped a collection that has points, and has created another
@@ -612,7 +610,9 @@ static int plan_missed(struct restore_plan *plan, struct ops_error *error)
         /* The check of a hold may replace the client's map. */
         const struct kho_map map = policy_map(plan->remote.connection);
         const bool is_taken = is_created_again(plan, &map, one);
-        if (rc != 0 || (is_covered(plan, one->dataset) && !is_taken))
+        const uint64_t present = timeline_last_successor(&inventory->timeline, one->dataset);
+        const bool is_in_use = policy_current(&target_head(plan)->policy, present) != NULL;
+        if (rc != 0 || ((is_in_use || has_item(plan, one->dataset)) && !is_taken))
             continue;
 
         /* If the two clusters disagree on the name, the admin must choose one. */
@@ -685,13 +685,10 @@ static void plan_ledgers(struct restore_plan *plan)
     const struct inventory *inventory = &plan->inventory;
     for (size_t i = 0; i < inventory->catalog.count; i++) {
         const struct point *point = &inventory->points[i].header;
-        bool covered = point->kind != KHO_COLLECTION_LEDGER ||
-                       &inventory->catalog.entries[i] !=
-                           catalog_find(&inventory->catalog, point->collection, 0);
-        for (size_t k = 0; !covered && k < plan->item_count; k++)
-            covered = plan->items[k].settings.kind == KHO_COLLECTION_ORDINARY &&
-                      family_same_line(plan->items[k].settings.dataset, point->dataset);
-        if (covered || inventory_latest(inventory, point->dataset) != NULL)
+        const struct catalog_entry *entry = &inventory->catalog.entries[i];
+        if (point->kind != KHO_COLLECTION_LEDGER ||
+            entry != catalog_find(&inventory->catalog, point->collection, 0) ||
+            has_item(plan, point->dataset) || inventory_latest(inventory, point->dataset) != NULL)
             continue;
         struct restore_item *item = item_add(plan, point->collection);
         item->settings.dataset = inventory_current(inventory, point->dataset);
