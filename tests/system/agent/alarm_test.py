@@ -263,6 +263,7 @@ def test_the_release_of_one_restored_hold_is_noticed(site, clusters):
     site.create("people")
     holds = [site.kho("hold", "add", case, "people", "k/1", "--json").json()["copy"] for case in ("one", "two")]
     site.back_up()
+    site.kho("cluster", "fence", "--yes")
     site.use(clusters, "b")
     site.kho("collection", "drop", "records", "--yes")
     site.kho("restore", *site.backup, "--yes")

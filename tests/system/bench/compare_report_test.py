@@ -60,7 +60,9 @@ def tree():
     tree = Path(path("tree"))
     for directory in "bench", "tests/lib":
         shutil.copytree(Path(ROOT, directory), tree / directory)
-    shutil.copy(Path(ROOT, "README.md"), tree)
+    for file in "README.md", ".python-version":
+        shutil.copy(Path(ROOT, file), tree)
+    (tree / "build-tools").symlink_to(Path(ROOT, "build-tools"))
     return tree
 
 

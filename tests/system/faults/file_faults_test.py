@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from clusters import issue
-from copies import check_equal, delete, load, records
+from copies import check_equal, delete, fenced, load, records
 from harness import BIN, KHO, PROBE, STATUS, moment, path, run, say
 from preloading import clock_ahead
 
@@ -179,7 +179,8 @@ def test_the_backup_of_an_outdated_cluster(cluster, clusters, sweep):
     back_up()
     successor = clusters.of([clusters.member("b")], "other", partitions=8)
     successor.kho("restore", "original", *KEY, "--yes")
-    back_up("--cluster", successor.cluster)
+    with fenced(cluster):
+        back_up("--cluster", successor.cluster)
 
     def judge(directory, result):
         assert result.code != 0

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 import raw_objects
-from harness import BIN, path, pause, run, wait_for
+from harness import BIN, moment, path, pause, run, wait_for
 from relay_workers import error_of, has_fallen_back, install_other_release, program, relay_of
 
 pytestmark = [pytest.mark.unsanitized, pytest.mark.usefixtures("no_stalls")]
@@ -158,6 +158,7 @@ def test_proposed_append_is_in_doubt_and_its_resolution_survives_a_fallback(conn
 def test_feed_continues_a_scan_ends_and_a_flush_fails_once(connect, collection):
     client = connect()
     client.put_batch(collection, {b"%d" % number: bytes(1000) for number in range(12000)})
+    moment()
     scan, feed = client.scan(collection), client.feed(collection)
     next(scan)
     keys = set()
@@ -173,9 +174,11 @@ def test_feed_continues_a_scan_ends_and_a_flush_fails_once(connect, collection):
 
     client.put(collection, "after", "value")
     changes = set()
-    while b"after" not in changes:
-        changes.update(change.key for change in next(feed).records)
-    assert changes <= {b"unflushed", b"after"}
+    while not (page.caught_up and b"after" in changes):
+        page = next(feed)
+        changes.update(change.key for change in page.records)
+    # A feed repeats a record that was rewritten for a late replica.
+    assert changes - keys == {b"unflushed", b"after"} and len(changes) < len(keys) / 10
 
 
 def test_erasure_that_a_stopped_relay_has_not_begun_is_repeated(connect, cluster, collection):

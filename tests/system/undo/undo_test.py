@@ -109,7 +109,7 @@ def test_every_key_with_a_later_write_is_listed_and_the_guide_restores_them(offi
     run("sh", "-c", extract)
     words = [{"/srv/backup": "backups", "14:05": office.since}.get(word, word) for word in shlex.split(restore)[1:]]
     office.kho(*words, "--take-over", "--yes", expect=USAGE)
-    assert "restored 8 records" in office.kho(*words, "1/a", "--yes", expect=PARTIAL).text
+    assert "restored 8 records" in office.kho(*words, "1/a", "--yes").text
     assert [office.civil.get("people", key) for key in keys] == [b"good"] * 13
     os.truncate(path("keys.txt"), 0)
     assert "has no keys" in office.kho(*words, "--yes", expect=USAGE).text
