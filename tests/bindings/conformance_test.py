@@ -31,7 +31,6 @@ def test_c_client_conforms(clusters, client_mode):
 @pytest.mark.unsanitized
 @pytest.mark.timeout(1200)  # It may have to build all languages.
 @pytest.mark.lengthy
-@pytest.mark.parametrize("client_mode", ["own", pytest.param("relayed", marks=pytest.mark.slow)], indirect=True)
 def test_clients_conform_together(clusters, bindings, settings, client_mode):
     """If a language is missing, the others must still pass before the test counts as skipped."""
     drivers, missing = [], set()

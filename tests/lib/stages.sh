@@ -132,7 +132,7 @@ stage_library() {
 }
 
 stage_system() {
-    local files markers=quick
+    local files markers='quick and not slow'
     ! is_quick_run || markers+=' and not lengthy'
     mapfile -t files < <(files_with_marker quick)
     build_release

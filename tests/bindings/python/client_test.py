@@ -225,7 +225,9 @@ class PackageTest(unittest.TestCase):
             asyncio.run(main())
             busy.wait()
         """)
-        self.assertEqual((result.returncode, result.stderr), (0, ""))
+        # The end of asyncio.run() cancels the put, which may have been proposed by then.
+        in_doubt = "some writes may or may not be stored; retry them with their tokens\n"
+        self.assertEqual((result.returncode, result.stderr.replace(in_doubt, "")), (0, ""))
 
     def test_unusual_descriptors_do_not_abort_the_process(self):
         result = run_python("""
