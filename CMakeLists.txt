@@ -230,8 +230,8 @@ endif()
 if(KHO_TESTS)
   enable_testing()
   add_subdirectory(tests)
-  # With ASan, clang takes four times as long to optimise, and the tests spend little time in this code.
-  if(KHO_SANITIZE MATCHES address AND CMAKE_C_COMPILER_ID STREQUAL Clang)
+  # A sanitizer makes optimising several times as slow, and the tests spend little time in this code.
+  if(KHO_SANITIZE STREQUAL thread OR (KHO_SANITIZE MATCHES address AND CMAKE_C_COMPILER_ID STREQUAL Clang))
     set_property(TARGET kho_ops kho_client_program kho_agent kho_commands kho_s3 APPEND PROPERTY COMPILE_OPTIONS -O0)
   endif()
 endif()

@@ -219,12 +219,12 @@ stage_models() {
     run_ctest "$release" -L model -LE model-long
 }
 
-# CI runs the placement of thousands of nodes only in the release build. Smaller tests reach the same code.
+# CI places thousands of nodes, and simulates years of backups and ranges of seeds, only in the release build.
 stage_asan() {
-    local repetitive=(-E '^unit\.placement_(many|servers)_test$')
+    local repetitive=(-E '^unit\.(placement_many|placement_servers|backup_core|hunt)_test$')
     [ "$tier" != full ] || repetitive=()
     build_asan
-    run_ctest "$asan" -L 'unit|fuzz' "${repetitive[@]}"
+    run_ctest "$asan" -L 'unit|fuzz' "${repetitive[@]}" -j $(($(job_count) + 1)) # Some of them mostly wait.
 }
 
 stage_tsan() {

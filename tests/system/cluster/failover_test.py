@@ -332,7 +332,7 @@ def test_a_failback_gives_its_source_the_erasures_that_the_failover_has_lost(sma
     assert user_collections(spare) == {"people": "mirrored"}
 
 
-@pytest.mark.parametrize("party", ["admin", "service"])
+@pytest.mark.parametrize("party", [pytest.param("admin", marks=pytest.mark.slow), "service"])
 def test_a_failback_brings_back_no_grant_that_either_site_has_withdrawn(main, spare, certs, party):
     """Nothing can tell a new grant from a withdrawn one, so the admin decides."""
     def access(cluster):

@@ -215,6 +215,7 @@ def test_a_check(cluster, sweep, settle_derived_files):
     sweep.check("backup verify", (*KEY, "--lanes", "1"), judge)
 
 
+@pytest.mark.slow
 def test_a_pruning(cluster, sweep, settle_derived_files):
     """It removes an old chain, whose alarm was released, and must notice that it has to keep a dropped collection."""
     cluster.kho("collection", "create", "dropped")

@@ -9,10 +9,13 @@ Settings for --set: cycles=1000, seed=N, rate=N, shards=N, json=FILE.
 import random
 import time
 
+import pytest
+
 from harness import say
 from history import Story
 
 
+@pytest.mark.parametrize("io_engine", ["uring", pytest.param("posix", marks=pytest.mark.slow)], indirect=True)
 def test_acknowledged_records_survive_kills(io_engine, clusters, settings):
     opts = settings(cycles=6, seed=1, rate=3000, shards=2, json="")
     random.seed(opts.seed)

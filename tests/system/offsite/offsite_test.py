@@ -185,6 +185,7 @@ def test_a_fetched_copy_survives_a_power_cut():
     assert [name for name, risk in risks if name.startswith("fetched") and risk != "torn"] == []
 
 
+@pytest.mark.slow
 def test_changed_locks_neither_block_a_fetch_nor_admit_a_forgery():
     genuine = {name: name for name in (*POINT, "people.000002.incremental")}
     create("lock-readers", *POINT)

@@ -173,6 +173,7 @@ def changes_of(tool):
     return changes
 
 
+@pytest.mark.slow
 def test_aged_nodes_keep_every_record(clusters, release):
     """The new nodes also compact the segments that the old ones have written, beside a consumer of the feed and all jobs."""
     def wait_for_compaction():
