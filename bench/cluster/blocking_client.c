@@ -1,6 +1,7 @@
 /* blocking_client.c: see blocking_client.h. */
 #include "bench/cluster/blocking_client.h"
 
+#include <errno.h>
 #include <limits.h>
 #include <signal.h>
 #include <stdio.h>
@@ -21,14 +22,26 @@ static const char *relay_option(char buffer[PATH_MAX])
     return len < PATH_MAX && access(buffer, X_OK) == 0 ? buffer : "on";
 }
 
-static void relay_dismiss(struct kho_blocking *client)
+int blocking_client_dismiss_relay(struct kho_blocking *client)
 {
     struct kho_completion done;
+    pid_t relay = 0;
     kho_blocking_call(client, &(struct kho_request){.operation = KHO_OP_COUNTERS}, &done);
     for (size_t i = 0; i < done.count; i++)
         if (strcmp(done.counters[i].name, "relay.pid") == 0)
-            kill((pid_t)done.counters[i].value, SIGTERM);
+            relay = (pid_t)done.counters[i].value;
     kho_completions_release(&done, 1);
+
+    if (relay == 0) {
+        warnx(
+            "a worker had no host relay, so its figures are those of its own client; check that "
+            "kho-relay is installed, and that the memory and the CPU time have no limit (ulimit)");
+        return -ENOTCONN;
+    }
+
+    /* Unlike SIGTERM, this leaves the relay open to further workers. */
+    kill(relay, SIGUSR1);
+    return 0;
 }
 
 int blocking_client_open(const char *seeds, const char *certs, bool relayed,
@@ -44,7 +57,5 @@ int blocking_client_open(const char *seeds, const char *certs, bool relayed,
     kho_options_destroy(options);
     if (error != 0)
         warnx("cannot open a blocking client: %s", kho_blocking_detail());
-    else if (relayed)
-        relay_dismiss(*ret_client);
     return error;
 }

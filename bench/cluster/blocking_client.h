@@ -7,9 +7,13 @@
 #include <kho/blocking.h>
 
 /* Opens a client with the default options. `seeds` and `certs` are as for connection_open(). With
- * `relayed`, it uses the host relay that was built or installed with this program, and makes that
- * exit with its last worker. Returns 0, or an error code after a message. */
+ * `relayed`, it uses the host relay that was built or installed with this program. Returns 0, or
+ * an error code after a message. */
 int blocking_client_open(const char *seeds, const char *certs, bool relayed,
                          struct kho_blocking **ret_client);
+
+/* Makes the client's relay exit with its last worker. Returns 0, or an error code after a message
+ * if the client has fallen back to running without one. */
+int blocking_client_dismiss_relay(struct kho_blocking *client);
 
 #endif

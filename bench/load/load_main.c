@@ -187,6 +187,8 @@ static int client_main(struct workers *workers, size_t index, void *arg)
                                          b->options->interface == INTERFACE_RELAY, &c.blocking);
         if (error == 0)
             error = client_work(&c, workers);
+        if (error == 0 && b->options->interface == INTERFACE_RELAY)
+            error = blocking_client_dismiss_relay(c.blocking);
         kho_blocking_close(c.blocking);
         workload_fini(&c.workload);
         c.connection->target.lingers = !b->options->kill; /* A killed node never catches up. */

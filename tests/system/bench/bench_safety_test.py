@@ -66,7 +66,6 @@ def test_run_succeeds_beside_real_data_and_leaves_nothing_behind(cluster, target
     expect_collections(cluster)
 
 
-@pytest.mark.slow
 def test_kept_collection_and_real_data_survive_later_and_refused_runs(cluster, target):
     say("--keep leaves the collection, and a run that did not create it does not drop it")
     run(BENCH, "get", *target, *SHORT, "--collection", "bench.eid", "--keep")
@@ -147,6 +146,19 @@ def test_keep_leaves_the_data_of_local_nodes():
     result = run(BENCH, "put", *SHORT, "--dir", path("kept"), "--keep")
     kept = path("kept", *os.listdir(path("kept")))
     assert "kho local up --dir " + kept in result.text and os.path.isdir(kept + "/a/data"), str(result)
+
+
+def test_relayed_workers_share_one_relay_or_fail(host_relays, cluster, target):
+    relayed = BENCH, "put", *target, "--interface", "relay", "--clients", "4", "--inflight", "1", "--batch", "1", "--warmup", "0"
+    limited = run("prlimit", "--cpu=3600", *relayed, "--seconds", "0.1", expect=1)
+    assert "a worker had no host relay" in limited.text
+
+    running = Program(*relayed, "--seconds", "1h")
+    read_until(running.process.stdout, b"time s")
+    running.process.stdout.readline()  # The first second has passed.
+    assert len(host_relays.pids()) == 1
+    running.process.terminate()
+    running.wait(expect=None)
 
 
 @pytest.mark.slow
