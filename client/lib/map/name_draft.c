@@ -87,9 +87,7 @@ void name_draft_relabel(struct map_update_parts *parts, uint64_t from, uint64_t 
         name_row_encode(row, parts->name_rows + i * NAME_ROW_SIZE);
     }
 
-    /* A full table must not prevent a restore, and its reserved rows are for drops. */
-    const size_t count_max = parts->before->names.count + names_room(parts->before);
-    if (!family_akin(from, to) && parts->parts.names.count < count_max)
+    if (!family_akin(from, to))
         row_put(parts, name_row_merged(from, to));
 }
 

@@ -16,7 +16,8 @@ int name_draft_record(struct map_update_parts *parts);
  * calls this at its end. */
 void name_draft_note_withdrawals(struct map_update_parts *parts);
 /* Moves the names of the data set `from`, and those of its copies, to `to`. If that is of another
- * family, a row records the merge, room permitting. */
+ * family, a row records the merge. It may take a reserved row, because an export would otherwise
+ * miss its erasures. */
 void name_draft_relabel(struct map_update_parts *parts, uint64_t from, uint64_t to);
 /* Call this when a ledger leaves the map. If it is named after a collection, that name gets a row.
  */

@@ -26,7 +26,8 @@ bool names_leads_to_root(const struct map *map, uint64_t hash, uint64_t dataset)
 /* An ordinary collection may leave behind a row for its name, and one for withdrawn grants. */
 enum { NAMES_ROWS_PER_COLLECTION = 2 };
 /* Returns the rows that are neither used nor reserved. Each collection reserves those that it may
- * leave behind, so that a full table prevents no drop and no release of a hold. */
+ * leave behind, so that a full table prevents no drop and no release of a hold, unless merges have
+ * taken those rows. */
 size_t names_room(const struct map *map);
 /* Returns the room that a collection or a hold of this data set needs to get the name. It needs
  * none to continue a data set under a known name, so that a full table prevents no such restore. */

@@ -323,6 +323,16 @@ def test_an_export_of_another_cluster_follows_its_collection_into_the_family_of_
         assert values(cluster, "archive") == ONLY_SECOND
 
 
+def test_an_export_follows_a_copy_that_has_joined_an_empty_namesake(main, new):
+    main.kho("export", "cases", "old.kho")
+    other = new()
+    create(other, "cases")
+    other.restore("cases", "--as", "look")
+    erase(other, "cases")
+    assert values(other, "look") == ONLY_SECOND
+    assert "p1 is left out" in other.kho("import", "archive", "old.kho", "--create", expect=8).text
+
+
 def test_an_export_does_not_follow_its_forgotten_name(main):
     main.kho("export", "cases", "old.kho")
     main.kho("collection", "drop", "cases", "--permanent", "--yes")

@@ -154,7 +154,8 @@ static int carry_names(struct restore_plan *plan, struct ops_error *error)
     }
 
     /* The map shows no merge by itself if only the backup has had the other family. */
-    for (size_t i = 0; rc == 0 && options->same_people && i <= plan->namesakes.count; i++) {
+    const bool merges = options->same_people || plan->namesakes.count > 0;
+    for (size_t i = 0; rc == 0 && merges && i <= plan->namesakes.count; i++) {
         const uint64_t other =
             i > 0 ? plan->namesakes.ids[i - 1] : plan->items[0].chain.point.dataset;
         const struct name_row merged = name_row_merged(other, dataset);

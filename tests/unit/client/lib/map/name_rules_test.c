@@ -393,6 +393,22 @@ static void a_full_table_refuses_new_names_but_no_drop_and_no_release(void **sta
     assert_int_equal(name_draft_record(&draft), -EXFULL);
 }
 
+static void a_merge_is_recorded_or_refused_in_a_full_table(void **state)
+{
+    (void)state;
+    add_ordinary("people", PEOPLE);
+    fill_table(0);
+    for (uint64_t family = 1; family <= NAMES_ROWS_PER_COLLECTION; family++) {
+        const uint64_t merged = family << 32 | 1;
+        name_draft_relabel(&draft, merged, PEOPLE);
+        commit();
+        assert_true(has_row(name_row_merged(merged, PEOPLE).hash));
+    }
+
+    name_draft_relabel(&draft, CARS, PEOPLE);
+    assert_int_equal(name_draft_record(&draft), -EXFULL);
+}
+
 static void nightly_trials_never_fill_the_table_and_keep_their_names(void **state)
 {
     (void)state;
@@ -620,6 +636,7 @@ int main(void)
         TEST(released_holds_travel_and_withdrawals_stay),
         TEST(an_adoption_overrides_no_known_name),
         TEST(a_full_table_refuses_new_names_but_no_drop_and_no_release),
+        TEST(a_merge_is_recorded_or_refused_in_a_full_table),
         TEST(nightly_trials_never_fill_the_table_and_keep_their_names),
         TEST(an_admin_can_forget_old_names_but_no_main_name_of_a_present_family),
 
