@@ -7,7 +7,7 @@ import pytest
 
 from harness import KHO, moment, pause, run, say
 from identity_test import back_up, fill, mirror
-from restore_test import ca, new  # noqa: F401 (fixtures)
+from restore_test import KEY, ca, new  # noqa: F401 (fixtures)
 
 
 def collect(site, archive):
@@ -71,7 +71,8 @@ def test_a_failover_is_a_gap_without_the_archive_of_the_spare_site(main, new, is
     collect(main, "main")
     assert answer("main", expect=8) == (["other_site"], ["before", "after"])
     assert answer("main", "--since", began, "--until", ended, expect=8) == (["other_site"], [])
-    assert answer("main", "--until", before, expect=0) == ([], ["before"])
+    assert answer("main", "--until", before, expect=8) == (["other_site"], ["before"])
+    assert answer("main", "--archive", "spare", "--until", before, expect=0) == ([], ["before"])
     assert answer("main", "--since", after, expect=0) == ([], ["after"])
     assert "--archive" in who("main", expect=8).text
     assert "Another site may have served" in who("main", "--html", "--lang", "en", expect=8).text
@@ -88,8 +89,10 @@ def test_a_failover_is_a_gap_without_the_archive_of_the_spare_site(main, new, is
 
 def test_the_gap_includes_the_outage_and_a_test_cluster_does_not_close_it(main, new):
     back_up(main)
-    trial = new()
-    trial.restore()
+    trial, unrelated = new(), new()
+    fill(unrelated, "cars", "any")
+    mirror(unrelated, trial)  # This must not make the restore pass for a promotion.
+    trial.restore("people")
     collect(trial, "trial")
 
     before = moment()
@@ -97,6 +100,7 @@ def test_the_gap_includes_the_outage_and_a_test_cluster_does_not_close_it(main, 
     began, ended = moment(), moment()
     main.node.start()
     collect(main, "main")
+    collect(trial, "trial")
     say("the accesses from before a restore are in the archive of the saved cluster")
     assert answer("trial", "--until", before, expect=8) == (["other_site"], [])
     assert answer("trial", "--archive", "main", "--until", before, expect=0) == ([], ["before"])
@@ -110,18 +114,24 @@ def test_the_gap_includes_the_outage_and_a_test_cluster_does_not_close_it(main, 
         assert answer("main", "--since", began, "--until", ended, *options, expect=8) == (["other_site"], [])
 
 
-def test_the_gap_includes_the_time_before_a_late_fence(main, new):
-    """The main site is cut off, so it logs no outage. It is restarted and fenced only after the spare site has served."""
-    spare = new()
+def promote_while_cut_off(main, spare):
+    """The main site logs no outage. Returns a time after the spare site has served."""
     mirror(main, spare)
     pause(main.node.process.pid)
     spare.kho("mirror", "promote", "--accept-grants", "--accept-lost-source", "--yes", "--deadline", "2s")
     main.node.process.send_signal(signal.SIGCONT)
     read(spare, "meanwhile")
-    ended = moment()
+    return moment()
+
+
+def test_the_gap_includes_the_time_before_a_late_fence(main, new):
+    """Neither a restart before the fence nor an admin's feed after it dates the failover."""
+    spare = new()
+    ended = promote_while_cut_off(main, spare)
     main.node.stop()
     main.node.start()
     main.kho("cluster", "fence", "--yes")
+    mirror(main, new())
     for has_failed_back in False, True:
         if has_failed_back:
             mirror(spare, main, "--take-over")
@@ -133,8 +143,9 @@ def test_the_gap_includes_the_time_before_a_late_fence(main, new):
 
 
 @pytest.mark.parametrize("is_collected", (True, False), ids=("collected", "missed"))
-def test_a_fence_that_was_lifted_is_a_gap(main, is_collected):
-    before = moment()
+def test_a_fence_that_was_lifted_is_a_gap(main, new, is_collected):
+    spare = new()
+    before = promote_while_cut_off(main, spare)
     main.kho("cluster", "fence", "--yes")
     if is_collected:
         collect(main, "main")
@@ -144,8 +155,56 @@ def test_a_fence_that_was_lifted_is_a_gap(main, is_collected):
     collect(main, "main")
     assert answer("main", expect=8) == (["other_site"], ["before"])
     assert answer("main", "--since", began, "--until", ended, expect=8) == (["other_site"], [])
-    assert answer("main", "--until", before, expect=0) == ([], ["before"])
+    assert answer("main", "--until", before, expect=8) == (["other_site"], ["before"])
     assert answer("main", "--since", after, expect=0) == ([], [])
+    collect(spare, "spare")
+    assert answer("main", "--archive", "spare", "--until", after, expect=0) == ([], ["before", "meanwhile"])
+
+    say("the promotion does not explain a later fence")
+    main.kho("cluster", "fence", "--yes")
+    collect(main, "main")
+    collect(spare, "spare")
+    assert answer("main", "--archive", "spare", "--since", after, expect=8) == (["other_site"], [])
+
+
+def test_a_restore_shows_a_site_that_has_served_beside_this_one(main, new):
+    back_up(main)
+    second = new()
+    second.restore()
+    read(second, "beside")
+    ended = moment()
+    second.kho("backup", "create", "theirs", *KEY)
+
+    say("a restore of its own backup shows no other site")
+    main.restore("people", "--take-over")
+    collect(main, "main")
+    assert answer("main", expect=0) == ([], ["before"])
+
+    main.kho("restore", "theirs", "people", "--take-over", *KEY, "--yes")
+    collect(main, "main")
+    collect(second, "second")
+    assert answer("main", "--until", ended, expect=8) == (["other_site"], ["before"])
+    assert answer("main", "--archive", "second", "--until", ended, expect=0) == ([], ["before", "beside"])
+
+
+def test_the_archive_of_one_site_in_service_does_not_extend_that_of_another(main, new):
+    back_up(main)
+    collect(main, "main")
+    first, second = new(), new()
+    for site, archive in (first, "first"), (second, "second"):
+        site.restore()
+        collect(site, archive)
+    began = moment()
+    read(second, "beside")
+    ended = moment()
+    collect(first, "first")
+    period = "--since", began, "--until", ended
+    assert answer("first", "--archive", "second", *period, expect=8) == (["other_site"], [])
+    collect(second, "second")
+    assert answer("first", "--archive", "second", *period, expect=0) == ([], ["beside"])
+
+    say("the archive of a lost site ends before its successor begins")
+    assert answer("first", "--archive", "main", *period, expect=0) == ([], [])
 
 
 def test_two_sites_that_have_left_do_not_stand_in_for_a_third(main, new):

@@ -63,6 +63,8 @@ extern const char *const health_directories[HEALTH_DIRECTORIES_MAX];
 
 /* With a cluster's id, this is the key that names a collection's source (audit/archive/sites.h). */
 #define SOURCE_KEY_PREFIX "kho.source."
+/* This key says that the collection has come from that source through a backup. */
+#define RESTORED_KEY "kho.restored"
 
 enum { HEALTH_KEY_SIZE = 80 };
 /* Writes the key `prefix` + `collection` to `ret_key`, and returns `ret_key`. */

@@ -316,12 +316,17 @@ int remote_resume_report(struct remote *remote, const char *prefix, const char *
     return rc;
 }
 
-void remote_log_source(struct remote *remote, const char *collection, const uint8_t cluster[16])
+void remote_log_source(struct remote *remote, const char *collection, const uint8_t cluster[16],
+                       bool is_restored)
 {
     char key[HEALTH_KEY_SIZE];
-    const struct kho_item item = reserved_item(cluster_key(SOURCE_KEY_PREFIX, cluster, key), NULL);
-    const struct kho_request get = {
-        .operation = KHO_OP_GET, .collection = collection, .items = &item, .count = 1};
+    const struct kho_item items[] = {
+        reserved_item(cluster_key(SOURCE_KEY_PREFIX, cluster, key), NULL),
+        reserved_item(RESTORED_KEY, NULL)};
+    const struct kho_request get = {.operation = KHO_OP_GET,
+                                    .collection = collection,
+                                    .items = items,
+                                    .count = is_restored ? 2 : 1};
     struct kho_completion got;
     if (memcmp(cluster, remote->cluster, sizeof remote->cluster) == 0)
         return;

@@ -81,7 +81,8 @@ int remote_resume_report(struct remote *remote, const char *prefix, const char *
                          struct run_record *record);
 /* Tries to leave an entry in the audit log which shows that a collection has come from another
  * cluster (audit/archive/sites.h). It writes no record. */
-void remote_log_source(struct remote *remote, const char *collection, const uint8_t cluster[16]);
+void remote_log_source(struct remote *remote, const char *collection, const uint8_t cluster[16],
+                       bool is_restored);
 /* Tries to store that an admin has just declared another cluster lost. */
 void remote_declare_lost(struct remote *remote, const uint8_t cluster[16]);
 /* Returns the time of the latest such declaration, or 0 if none can be read. */

@@ -7,7 +7,6 @@
 #include <internal/proto/map_signature.h>
 
 #include "client/tools/ops/base/memory.h"
-#include "client/tools/ops/cluster/connection.h"
 
 bool maps_have_key(const struct maps *maps, const struct kho_id *incarnation,
                    const struct kho_id *key_id)
@@ -153,7 +152,6 @@ static bool has_predecessor(const struct map *map, const struct map_collection *
 static void turn_add(struct maps *maps, const struct map *map, const struct map_collection *one)
 {
     const bool is_mirrored = one->state == KHO_COLLECTION_MIRRORED;
-    maps->has_mirrored |= strcmp(one->name, MIRROR_COLLECTION) == 0;
     if (one->kind != KHO_COLLECTION_ORDINARY || (one->state != KHO_COLLECTION_LIVE && !is_mirrored))
         return;
 

@@ -56,7 +56,6 @@ struct maps {
     size_t unseen_count;
     struct turn *turns; /* in the order of their maps */
     size_t turn_count;
-    bool has_mirrored;        /* the cluster has been a mirror's target */
     struct key_scheme scheme; /* has the cluster's seed and partitions */
     uint32_t last_id; /* no collection that is created later has such an id, or a lower one */
     uint64_t epoch, changed_ms; /* of the latest map */

@@ -4,8 +4,8 @@
  * map that did it. The nodes' events between two maps then have the exact time.
  *
  * Failure: without such an event, the period reaches to the map that is further out. A site that is
- * cut off logs no outage, and its mirror may be promoted long before the fence. Unless the mirror's
- * last copy dates the failover, the period therefore reaches to the previous turn. */
+ * cut off logs no outage, and another may take over long before the fence. No event can rule that
+ * out, so each period reaches back to the time when the data set last came into service. */
 #include "client/tools/ops/audit/archive/sites.h"
 
 #include <internal/base/family.h>
@@ -20,7 +20,7 @@ enum {
     SLACK_MS = 3600 * 1000,
     /* A site that was down is fenced only after its return, and normally within this time. */
     RETURN_MS = 24 * 3600 * 1000,
-    /* A fence that no archived map shows is found this far outside the searched period. */
+    /* A fence that no archived map shows is found this long before the searched period. */
     UNSEEN_MS = 14 * RETURN_MS
 };
 
@@ -99,30 +99,24 @@ static bool is_of_dataset(const struct maps *maps, uint32_t collection, uint64_t
     return false;
 }
 
-/* What an admin may have done with a key. */
-struct deed {
-    const char *key;
-    enum verb verb;
-    uint32_t collection; /* 0 for any collection of the data set */
-    struct period period;
-};
-
-/* Returns true if the archive of `search` shows the deed in the data set of a turn. */
-static bool shows_deed(const struct search *search, const struct turn *turn, struct deed deed)
+/* Returns true if an admin has looked up a key (reserved.h) in the data set of a turn. `collection`
+ * is the id of the one that counts, or 0 for any. */
+static bool shows_lookup(const struct search *search, const struct turn *turn, uint32_t collection,
+                         const char *text, struct period period)
 {
-    const struct crypto_bytes key = {(const uint8_t *)deed.key, strlen(deed.key)};
+    const struct crypto_bytes key = {(const uint8_t *)text, strlen(text)};
     struct search found;
     const int status = search_open(&found, search->dir);
-    found.period = deed.period;
+    found.period = period;
     if (status == 0 && search_add(&found, turn->name, key, false) == 0)
         search_run(&found);
 
     bool is_shown = false;
     for (size_t i = 0; i < found.access_count; i++) {
         const struct access *access = &found.accesses[i];
-        is_shown |= (deed.collection == 0 || access->collection == deed.collection) &&
+        is_shown |= (collection == 0 || access->collection == collection) &&
                     is_of_dataset(&search->maps, access->collection, turn->dataset) &&
-                    (access->verbs & 1u << deed.verb) != 0 &&
+                    (access->verbs & 1u << VERB_FOUND_NOTHING) != 0 &&
                     strcmp(access_sender(access).role, "admin") == 0;
     }
     search_fini(&found);
@@ -174,21 +168,13 @@ struct absences {
     size_t count;
 };
 
-/* Returns the absence that begins between two turns. */
-static struct absence absence_begin(const struct search *search, const struct turn *first,
-                                    const struct turn *before, const struct turn *turn,
+/* Returns the absence that begins between a turn and the previous one. */
+static struct absence absence_begin(const struct turn *first, const struct turn *turn,
                                     const struct shown *shown)
 {
     if (shown->fence_ms == UINT64_MAX)
         return (struct absence){{turn->after_ms, UINT64_MAX}, turn->after_ms, first, nullptr};
-
-    /* A feed after the fence is a mirror's last copy, which cannot run after the promotion. */
-    const struct deed last_copy = {
-        "k", VERB_FOLLOWED, before->collection, {shown->fence_ms, shown->fence_ms + RETURN_MS}};
-    const uint64_t left_ms = shown->away.from_ms;
-    const uint64_t from_ms =
-        shows_deed(search, before, last_copy) ? left_ms : kho_min(before->at_ms, left_ms);
-    return (struct absence){{from_ms, UINT64_MAX}, left_ms, first, nullptr};
+    return (struct absence){{shown->fence_ms, UINT64_MAX}, shown->away.from_ms, first, nullptr};
 }
 
 /* Adds the periods in which the data set of the turn `first` was away. */
@@ -210,27 +196,28 @@ static void absences_add(struct absences *absences, const struct search *search,
         if (turn->dataset != first->dataset && !succeeds)
             continue;
 
-        /* A return that is far from the searched period needs no exact time. */
-        struct period reach = events_period(turn);
-        reach.from_ms = kho_min(reach.from_ms, before->at_ms);
-        const struct shown shown = turn->is_away || periods_overlap(reach, search->period)
-                                       ? read_events(search, before, turn)
-                                       : NOTHING_SHOWN;
+        /* A return long before the searched period needs no exact time. */
+        const bool is_relevant = events_period(turn).until_ms >= search->period.from_ms;
+        const struct shown shown =
+            turn->is_away || is_relevant ? read_events(search, before, turn) : NOTHING_SHOWN;
         const bool has_left = !before->is_away && (turn->is_away || shown.fence_ms != UINT64_MAX);
         if (has_left)
-            *ARRAY_PUSH(absences->items, absences->count) =
-                absence_begin(search, first, before, turn, &shown);
+            *ARRAY_PUSH(absences->items, absences->count) = absence_begin(first, turn, &shown);
 
         if (!turn->is_away && (before->is_away || has_left)) {
             KHO_ASSERT(absences->items != nullptr);
             struct absence *last = &absences->items[absences->count - 1];
             last->period.until_ms = shown.away.until_ms != 0 ? shown.away.until_ms : turn->at_ms;
 
-            /* A fence that was merely lifted has not followed the loss of the site. */
-            if (turn->collection == served && last->left_ms != 0)
-                last->period.from_ms = last->left_ms;
-            else
+            /* Otherwise a fence was merely lifted. */
+            if (turn->collection != served || last->left_ms == 0)
                 last->arrival = turn;
+        } else if (!turn->is_away && is_relevant &&
+                   shows_lookup(search, turn, turn->collection, RESTORED_KEY,
+                                events_period(turn))) {
+            /* The backup is that of a site which has had the data set beside this one. */
+            *ARRAY_PUSH(absences->items, absences->count) =
+                (struct absence){{turn->at_ms, turn->at_ms}, turn->at_ms, first, turn};
         }
         served = turn->is_away ? served : turn->collection;
         before = turn;
@@ -297,6 +284,22 @@ static void unseen_fences_add(struct absences *absences, const struct search *ev
             (struct absence){fence, fence.from_ms, first, nullptr};
 }
 
+/* Lets each absence begin where the previous one has ended, or else before the first turn. */
+static void absences_extend(struct absences *absences)
+{
+    for (size_t i = 0; i < absences->count; i++) {
+        struct absence *one = &absences->items[i];
+        uint64_t from_ms = one->first->after_ms;
+        for (size_t k = 0; k < absences->count; k++) {
+            const struct absence *other = &absences->items[k];
+            if (k != i && other->first == one->first &&
+                other->period.until_ms <= one->period.from_ms)
+                from_ms = kho_max(from_ms, other->period.until_ms);
+        }
+        one->period.from_ms = kho_min(from_ms, one->left_ms);
+    }
+}
+
 /* Returns the first turn of a data set in an archive, or NULL. */
 static const struct turn *first_turn(const struct search *search, uint64_t dataset)
 {
@@ -306,42 +309,60 @@ static const struct turn *first_turn(const struct search *search, uint64_t datas
     return nullptr;
 }
 
-/* A copy is away only together with its original, or has stayed behind, so it does not count. */
+/* Returns true for the first turn of a searched data set. A copy is away only together with its
+ * original, or has stayed behind, so it does not count. */
+static bool begins_searched(const struct search *search, const struct turn *turn)
+{
+    bool is_named = false;
+    for (size_t i = 0; i < search->target_count; i++)
+        is_named |= search->targets[i].is_named &&
+                    family_line(search->targets[i].known->dataset) == turn->dataset;
+    return is_named && turn == first_turn(search, turn->dataset);
+}
+
 static struct absences absences_find(const struct search *search)
 {
     struct absences absences = {.count = 0};
     struct search events;
     const struct period around = {
-        search->period.from_ms - kho_min(search->period.from_ms, UNSEEN_MS),
-        kho_min(search->period.until_ms, UINT64_MAX - UNSEEN_MS) + UNSEEN_MS};
+        search->period.from_ms - kho_min(search->period.from_ms, UNSEEN_MS), UINT64_MAX};
     events_find(search, around, &events);
 
     for (size_t i = 0; i < search->maps.turn_count; i++) {
         const struct turn *turn = &search->maps.turns[i];
-        bool is_named = false;
-        for (size_t k = 0; k < search->target_count; k++)
-            is_named |= search->targets[k].is_named &&
-                        family_line(search->targets[k].known->dataset) == turn->dataset;
-        if (is_named && turn == first_turn(search, turn->dataset)) {
+        if (begins_searched(search, turn)) {
             absences_add(&absences, search, turn);
             unseen_fences_add(&absences, &events, turn);
         }
     }
     search_fini(&events);
+    absences_extend(&absences);
     return absences;
 }
 
 /* --- Several sites ---------------------------------------------------------------------------- */
 
+/* If an archive ends before the answer, its site may have served on. That counts as an absence, so
+ * that a site which has taken over afterwards closes it. */
+static void archive_end_add(struct absences *absences, const struct search *search)
+{
+    const uint64_t end_ms = sites_collected_ms(&search->head);
+    for (size_t i = 0; end_ms < search->until_ms && i < search->maps.turn_count; i++) {
+        const struct turn *turn = &search->maps.turns[i];
+        if (begins_searched(search, turn) && !absences_include(absences, turn, UINT64_MAX))
+            *ARRAY_PUSH(absences->items, absences->count) =
+                (struct absence){{end_ms, UINT64_MAX}, end_ms, turn, nullptr};
+    }
+}
+
 /* Returns true if a promotion or a restore has brought the turn's data set from the cluster of
- * `source` to that of `search`, at or after a time. `collection` is as in struct deed. */
+ * `source` to that of `search`, at or after a time. `collection` is as in shows_lookup(). */
 static bool came_from(const struct search *search, const struct turn *turn, uint32_t collection,
                       const struct search *source, uint64_t since_ms)
 {
     char key[HEALTH_KEY_SIZE];
     cluster_key(SOURCE_KEY_PREFIX, source->head.cluster.bytes, key);
-    return shows_deed(search, turn,
-                      (struct deed){key, VERB_FOUND_NOTHING, collection, {since_ms, UINT64_MAX}});
+    return shows_lookup(search, turn, collection, key, (struct period){since_ms, UINT64_MAX});
 }
 
 /* Returns true if the cluster of `other` has had the data set during an absence of `search`. */
@@ -361,8 +382,9 @@ static bool stands_in(const struct search *other, const struct search *search,
         return true;
 
     /* A restore from before the site has left was merely a trial. */
-    return came_from(other, theirs, 0, search,
-                     other->maps.has_mirrored ? absence->period.from_ms : absence->left_ms);
+    const struct period earlier = {absence->period.from_ms, absence->left_ms};
+    const bool has_tried = shows_lookup(other, theirs, 0, RESTORED_KEY, earlier);
+    return came_from(other, theirs, 0, search, has_tried ? earlier.until_ms : earlier.from_ms);
 }
 
 /* Returns true if the data set has left another site for good, after it had left this one for good.
@@ -425,8 +447,12 @@ void sites_find_gaps(struct search *first)
     struct absences *own = all;
     for (struct search *search = first; search != nullptr; search = search->next, own++) {
         search->until_ms = serving_ms != 0 ? serving_ms : latest_ms;
-        gaps_add(first, all, search, own);
+        archive_end_add(own, search);
     }
+
+    own = all;
+    for (struct search *search = first; search != nullptr; search = search->next, own++)
+        gaps_add(first, all, search, own);
     for (size_t i = 0; i < count; i++)
         free(all[i].items);
     free(all);

@@ -6,7 +6,8 @@
  *
  * A promotion and a restore look up a key that consists of SOURCE_KEY_PREFIX and the id of the
  * cluster from which the collection has come. An archive closes another one's gap only if such an
- * entry links the two, so a site that has served between them stays a gap.
+ * entry links the two, so a site that has served between them stays a gap. A restore also looks up
+ * RESTORED_KEY, which shows that there was another cluster even if its archive is not searched.
  *
  * A site logs nothing when a mirror of it is promoted or a backup of it is restored. Its archive
  * therefore shows no failover before its fence, and no second site that has served beside the one

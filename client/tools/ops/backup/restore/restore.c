@@ -304,7 +304,7 @@ static void log_source(struct restore_plan *plan, const struct restore_item *ite
     const struct catalog_entry *latest = inventory_latest(&plan->inventory, item->settings.dataset);
     if (latest != NULL && restore_creates(item) && item->settings.kind == KHO_COLLECTION_ORDINARY)
         remote_log_source(&plan->remote, item->name,
-                          inventory_point(&plan->inventory, latest)->header.cluster);
+                          inventory_point(&plan->inventory, latest)->header.cluster, true);
 }
 
 /* The switch stands even if this fails, so the restore goes on, and only the item shows that. */
