@@ -269,7 +269,7 @@ def test_dropped_renamed_and_unsaved_collections(old, new):
     assert target.restore(expect=8) == {"people": "copy", "sales": "copy", "drafts": "dropped", "cache": "missing"}
     assert collections(target).keys() - {"kho.health"} == {"people", "sales"} and target.reads("sales") == 0
     assert target.restore("--accept-empty")["cache"] == "empty" and target.reads("cache") == 1
-    target.restore("drafts")
+    target.restore("drafts", expect=8)
     assert len(records(target, "drafts")) == 10 and target.reads("drafts") == 10, "its grants were dropped"
 
 
@@ -722,7 +722,7 @@ def test_collection_that_leaves_the_trash_under_a_new_name_is_the_copy(old, come
     old.kho("collection", "drop", "people", "--yes")
     old.kho("collection", "undrop", "people", "--as", "old")
     if comes_back == "restore":
-        old.restore("people")
+        old.restore("people", expect=8)  # The grants stay with the earlier collection.
     else:
         old.create("people", expect=8)  # The import leaves out k/0.
     erase(old, "k/1")

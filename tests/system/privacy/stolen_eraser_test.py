@@ -236,7 +236,7 @@ def test_a_quarantine_outlasts_a_permanent_drop(cluster, clusters):
         back_up(cluster)
         if recreate:
             cluster.kho("collection", "create", "people", "--separator", "/")
-        cluster.kho(*RESTORE, "--take-over", "--yes", expect=8 if recreate else 0)
+        cluster.kho(*RESTORE, "--take-over", "--yes", expect=8)  # The grants have gone with the collection.
         assert "collection_quarantined" in problems(cluster)
     spare = clusters.local(None, "spare", service=False)
     spare.kho(*RESTORE, "--no-rules", "--yes")
@@ -257,7 +257,7 @@ def test_a_data_set_without_a_ledger_keeps_its_quarantine(cluster, departure):
     cluster.kho("trash", "empty", "people", "--yes")
     cluster.kho("collection", "drop", "people", "--yes")
     cluster.kho(*departure.split())
-    cluster.kho(*RESTORE, "--yes")
+    assert "does not get the saved grant" in cluster.kho(*RESTORE, "--yes", expect=8).text
     cluster.grant("tax", "people", "read")
     assert "quarantined" in cluster.kho("get", "people", "3/name", *certs("tax"), expect=10).text
 

@@ -295,7 +295,7 @@ def test_no_other_failure_of_an_import_hides_a_record_that_has_survived_its_eras
     records = "".join(f'{{"id": "{key}"}}\n' for key in keys).encode()
     office.civil.erase_groups("people", ["1"], accept_absent=True)
     office.kho(*words, "--reinstate", stdin=records)
-    text = office.kho(*words, stdin=b'{"no": "id"}\n' * 25 + records, expect=6).text
+    text = office.kho(*words, "--accept-malformed", stdin=b'{"no": "id"}\n' * 25 + records, expect=6).text
     assert sorted(re.findall(r"\S+(?= was erased, but)", text)) == sorted(keys) and "not listed" in text
 
 
