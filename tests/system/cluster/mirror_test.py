@@ -292,7 +292,8 @@ def test_a_reinstalled_source_neither_drops_nor_replaces_the_copies(clusters, ma
     empty = clusters.local(None, "empty")
     empty.kho("mirror", "sync", *to(spare), expect=7)
     empty.kho("collection", "create", "people")
-    refused(empty.kho("mirror", "sync", *to(spare), "--json", expect=6), "ECOLLECTIONEXISTS", "not a mirror")
+    refused(empty.kho("mirror", "sync", *to(spare), "--json", expect=6), "ECOLLECTIONEXISTS", "(0 records) is unrelated")
+    assert "is empty" in empty.kho("mirror", "sync", *to(spare), "--take-over", "--same-people", "people", expect=6).text
     check_equal(records(spare, "people"), records(main, "people"), "the copy is unchanged")
 
 

@@ -16,6 +16,10 @@ class Failover:
         return [dataset for dataset, collection in self.spare.collections.items() if not self._follows(collection) and
                 (dataset not in sources or sources[dataset] == self.spare.followed.get(dataset))]
 
+    def drop_in_spare(self, name):
+        dataset, = (dataset for dataset, one in self.spare.collections.items() if one.name == name)
+        self.spare.trash.append(self.spare.collections.pop(dataset))
+
     def left_fenced(self):
         """Returns the outdated collections that the main site has dropped, for which a fence suffices. The model does
         not cover those with forged entries."""

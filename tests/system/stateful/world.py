@@ -527,9 +527,10 @@ class World:
 
         # The model has no clock, so it cannot tell which later writes are close enough to the period to be undated.
         outcome, output = result.code, result.text.replace("kho: warning: the undo leaves out", "undated")
-        causes = set(re.findall(r"^(unsaved|gap|suppressed|undated|kho: warning)\b", output, re.M))
-        if writer == "all" and causes == {"undated"}:
-            same("the undo with undated keys", outcome, PARTIAL)
+        output = re.sub(r"kho: warning: .* that this cluster lacks", "outdated", output)  # It begins with a backup.
+        causes = set(re.findall(r"^(unsaved|gap|suppressed|undated|outdated|kho: warning)\b", output, re.M))
+        if causes and causes <= {"undated" if writer == "all" else None, "outdated"}:
+            same("the undo with undated keys or missed erasures", outcome, PARTIAL)
             outcome = 0
         self.written_at = time.monotonic()
         same("the backup after the undo", self.back_up(), 0)
@@ -571,7 +572,16 @@ class World:
             check(result.code == PARTIAL and b"has released the hold" in result.err, "the release stands: %s" % result)
             same("the releases", {self.release(case) for case in lost}, {0})
             command = replace(command, slips=[])
-        code = self.run(command, party=party).code
+        result = self.run(command, party=party)
+
+        # Only an admin replaces records by an empty collection, by following the refusal's advice.
+        while emptied := re.search(r"^kho: cannot mirror.* first drop (\S+) in the target$", result.text, re.M):
+            same("the records of the source's '%s'" % emptied[1], self.main.records(emptied[1]), {})
+            self.command("collection drop", [Name(emptied[1])], "--yes", site=self.spare)
+            self.model.drop_in_spare(emptied[1])
+            result = self.run(replace(command, slips=[]), party=party)
+
+        code = result.code
         if code not in (0, PARTIAL) or not fenced:
             return code
 
