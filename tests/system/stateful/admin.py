@@ -216,7 +216,8 @@ class Admin:
             yield "swaps", instead(arguments[1], arguments[0], *arguments[2:]), effect
 
         # A backup saves what it can even if a name is wrong, and a further argument beside a list is a further key.
-        if arguments and command.verb != "backup create" and not command.has("--keys-from"):
+        # One behind the key of a get is the output file.
+        if arguments and command.verb not in ("backup create", "get") and not command.has("--keys-from"):
             yield "repetitions", instead(*arguments, arguments[-1]), DOES_THE_SAME
         for at, argument in enumerate(arguments):
             if isinstance(argument, Name):
