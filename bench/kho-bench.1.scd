@@ -13,7 +13,7 @@ kho-bench - measure the throughput and latency of kho
 # RESULTS
 
 Rates count only the records that succeeded, and latencies omit the calls that failed. Failures are
-reported beside them.
+reported beside them. The page of *--html* and the member *messages* of *--json* repeat each warning and error of a load.
 
 Every value that is read is compared. In *put*, *append* and *mixed*, each client also keeps a sample of
 up to 16,384 acknowledged writes and 64 MiB from the whole run, and reads it back at the end. The

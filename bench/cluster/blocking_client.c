@@ -22,6 +22,15 @@ static const char *relay_option(char buffer[PATH_MAX])
     return len < PATH_MAX && access(buffer, X_OK) == 0 ? buffer : "on";
 }
 
+int blocking_client_flush(struct kho_blocking *client)
+{
+    struct kho_completion done;
+    kho_blocking_call(client, &(struct kho_request){.operation = KHO_OP_FLUSH}, &done);
+    int status = done.status;
+    kho_completions_release(&done, 1);
+    return status;
+}
+
 int blocking_client_dismiss_relay(struct kho_blocking *client)
 {
     struct kho_completion done;

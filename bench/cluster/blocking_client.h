@@ -12,6 +12,9 @@
 int blocking_client_open(const char *seeds, const char *certs, bool relayed,
                          struct kho_blocking **ret_client);
 
+/* Waits until the client's writes have reached all replicas. Returns 0 or an error code. */
+int blocking_client_flush(struct kho_blocking *client);
+
 /* Makes the client's relay exit with its last worker. Returns 0, or an error code after a message
  * if the client has fallen back to running without one. */
 int blocking_client_dismiss_relay(struct kho_blocking *client);

@@ -192,6 +192,7 @@ static int create_all(struct collections *collections, struct connection *connec
         const struct kho_collection_info settings = {
             .name = name,
             .separator = -1,
+            .objects = collections->objects,
             .unaudited = !collections->audit,
             .compression = collections->zstd ? KHO_COMPRESSION_ZSTD : KHO_COMPRESSION_LZ4};
         int error = collection_create(connection, &settings, false, NULL);

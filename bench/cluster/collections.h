@@ -38,8 +38,9 @@ struct collections {
     const char *service;      /* the service to grant all rights to, or NULL; borrowed */
     const char *const *names; /* collection names, starting with COLLECTIONS_PREFIX; borrowed */
     size_t count;
-    bool zstd;  /* compaction uses Zstandard instead of LZ4 */
-    bool audit; /* Audit the collections. An existing one must be audited already. */
+    bool zstd;    /* compaction uses Zstandard instead of LZ4 */
+    bool objects; /* The collections hold objects instead of records. */
+    bool audit;   /* Audit the collections. An existing one must be audited already. */
     /* Set for the option --loaded, which reuses one collection into which an earlier run has put
      * `records` records. That collection is neither created nor dropped. */
     bool existing;

@@ -9,6 +9,7 @@
 #include "bench/util/interrupt.h"
 #include "bench/util/message.h"
 #include "bench/util/page.h"
+#include "bench/util/transcript.h"
 
 enum { LOCAL_STATS_MS = 30000, USAGE_INTERVAL_MS = 200 };
 
@@ -203,11 +204,14 @@ int driver_finish(struct driver *d)
     connection_release(d->admin);
     if (o->cluster != NULL && collections_cleanup(&d->collections, o->keep) != 0)
         d->failures++;
+    local_cluster_down(&d->local, o->keep);
+
+    /* The reports come last, so that they have the messages of the cleanup too. */
+    json_object_set_new(d->report.root, "messages", transcript_lines());
     if (o->html != NULL && page_write(&d->report, d->failures == 0, o->html) != 0)
         d->failures++;
     if (o->json != NULL && report_write(&d->report, d->failures == 0, o->json) != 0)
         d->failures++;
-    local_cluster_down(&d->local, o->keep);
     report_fini(&d->report);
     return d->failures == 0 ? 0 : 1;
 }

@@ -10,6 +10,7 @@
 #include <internal/base/base.h>
 
 #include "bench/driver/pipeline.h"
+#include "bench/load/object_call.h"
 
 enum { DEADLINE_MS = 60000 };
 
@@ -316,32 +317,54 @@ int load_run(struct kho *client, uv_loop_t *loop, struct workload *workload,
     return error;
 }
 
+static void blocking_batch(struct load *load, struct call *call, struct kho_blocking *client)
+{
+    struct kho_completion done;
+    enum kho_operation operation = call->work.op == OP_APPEND ? KHO_OP_APPEND
+                                   : work_writes(&call->work) ? KHO_OP_PUT
+                                                              : KHO_OP_GET;
+    kho_blocking_batch(client, operation, load->workload->options->collection, load->items,
+                       call->work.count, DEADLINE_MS, &done);
+
+    uint64_t now_ns = uv_hrtime();
+    if (done.status < 0)
+        load->figures->call_error = done.status;
+    else
+        record_completion(load, call, check_records(load, call, done.records, done.count), now_ns);
+    kho_completions_release(&done, 1);
+}
+
+static void blocking_object(struct load *load, struct call *call, struct kho_blocking *client)
+{
+    const struct kho_result result =
+        object_call_run(&(struct object_call){.client = client,
+                                              .collection = load->workload->options->collection,
+                                              .deadline_ms = DEADLINE_MS,
+                                              .item = load->items,
+                                              .buffer = load->bytes + VALUE_KEY,
+                                              .capacity = load->workload->values->max});
+    uint64_t now_ns = uv_hrtime();
+    record_completion(load, call, check_records(load, call, &result, 1), now_ns);
+}
+
 int load_run_blocking(struct kho_blocking *client, struct workload *workload,
                       const struct load_plan *plan, struct load_figures *figures)
 {
+    figures->sampled = workload->sample->count;
+
     struct load load = {.workload = workload, .figures = figures, .plan = plan};
     int error = calls_init(&load);
     struct call *call = load.calls;
 
     while (error == 0 && figures->call_error == 0 &&
-           uv_hrtime() < load_window_end_ns(plan->window) &&
+           (plan->window == NULL || uv_hrtime() < load_window_end_ns(plan->window)) &&
            workload_choose_call(workload, plan->batch, &call->work)) {
-        struct kho_completion done;
-        enum kho_operation operation = call->work.op == OP_APPEND ? KHO_OP_APPEND
-                                       : work_writes(&call->work) ? KHO_OP_PUT
-                                                                  : KHO_OP_GET;
         call->slot.began_ns = uv_hrtime();
         workload_build_items(workload, &call->work, load.items, load.bytes);
-        kho_blocking_batch(client, operation, workload->options->collection, load.items,
-                           call->work.count, DEADLINE_MS, &done);
-
-        uint64_t now_ns = uv_hrtime();
-        if (done.status < 0)
-            figures->call_error = done.status;
+        if (workload->options->objects)
+            blocking_object(&load, call, client);
         else
-            record_completion(&load, call, check_records(&load, call, done.records, done.count),
-                              now_ns);
-        kho_completions_release(&done, 1);
+            blocking_batch(&load, call, client);
     }
 
     calls_fini(&load);

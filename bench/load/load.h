@@ -76,8 +76,8 @@ struct load_plan {
  * Returns 0, or -errno if the run cannot start. */
 int load_run(struct kho *client, uv_loop_t *loop, struct workload *workload,
              const struct load_plan *plan, struct load_figures *figures);
-/* Works like load_run() for a closed loop with a window and one call in flight, which is a put, an
- * append or a get. */
+/* Works like load_run() for a closed loop with one call in flight, which is a put, an append or a
+ * get. Only this function can write and read objects. */
 int load_run_blocking(struct kho_blocking *client, struct workload *workload,
                       const struct load_plan *plan, struct load_figures *figures);
 

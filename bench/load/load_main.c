@@ -30,6 +30,7 @@
 #include "bench/util/interrupt.h"
 #include "bench/util/message.h"
 #include "bench/util/proc_stats.h"
+#include "bench/util/transcript.h"
 
 enum { START_DELAY_NS = 20000000, PHASE_BATCH = 256, PHASE_CALLS = 8, PHASE_BYTES = 32 << 20 };
 /* How long to wait for the nodes' statistics at the ends of a measurement window, and within it.
@@ -96,6 +97,11 @@ struct client {
 static int phase_run(struct client *c, enum work_phase phase)
 {
     const struct load_options *o = c->options;
+    workload_start_phase(&c->workload, phase);
+    if (o->objects)
+        return load_run_blocking(c->blocking, &c->workload,
+                                 &(struct load_plan){.batch = 1, .inflight = 1}, c->figures);
+
     const size_t fitting = PHASE_BYTES / (size_t)o->value_max;
     struct load_plan plan = {.batch = kho_max(1, kho_min(fitting / PHASE_CALLS, PHASE_BATCH))};
     /* A cluster of many shards needs as many records in flight as in the measurement. */
@@ -103,7 +109,6 @@ static int phase_run(struct client *c, enum work_phase phase)
 
     /* The read-back is small, and must not keep a stopped run from its report. */
     plan.paced = phase != PHASE_READBACK ? c->connection : NULL;
-    workload_start_phase(&c->workload, phase);
     return load_run(c->connection->client, &c->connection->loop, &c->workload, &plan, c->figures);
 }
 
@@ -112,7 +117,10 @@ static int client_preload(struct client *c, struct worker_result *result)
     uint64_t began_ns = uv_hrtime();
     int error = phase_run(c, PHASE_PRELOAD);
     result->preload_seconds = (double)(uv_hrtime() - began_ns) / 1e9;
-    return error == 0 ? connection_flush(c->connection) : error;
+    if (error != 0)
+        return error;
+    return c->options->objects ? blocking_client_flush(c->blocking)
+                               : connection_flush(c->connection);
 }
 
 static int client_prepare(struct client *c, struct worker_result *result)
@@ -180,11 +188,11 @@ static int client_main(struct workers *workers, size_t index, void *arg)
     int error = connection_open(&c.connection, b->driver.seeds, b->driver.load_certs);
     if (error == 0) {
         error = workload_init(&c.workload, b->options, &b->values, index, b->options->clients);
-        if (error == 0)
-            error = client_prepare(&c, result);
         if (error == 0 && b->options->interface != INTERFACE_LIBUV)
             error = blocking_client_open(b->driver.seeds, b->driver.load_certs,
                                          b->options->interface == INTERFACE_RELAY, &c.blocking);
+        if (error == 0)
+            error = client_prepare(&c, result);
         if (error == 0)
             error = client_work(&c, workers);
         if (error == 0 && b->options->interface == INTERFACE_RELAY)
@@ -579,7 +587,7 @@ static void report_space(struct bench *b)
 {
     struct node_stats stats;
     (void)node_stats_read(b->driver.admin, END_STATS_MS, &stats);
-    if (stats.records == 0)
+    if (stats.records == 0 || b->options->objects) /* An object consists of several records. */
         return;
     report_row(&b->driver.report, "disk.per_record", stats.segment_bytes / stats.records, "bytes");
     report_row(&b->driver.report, "memory.per_record", stats.index_bytes / stats.records, "bytes");
@@ -610,6 +618,7 @@ static void run(struct bench *b)
     const struct collections collection = {.names = &o->collection,
                                            .count = 1,
                                            .zstd = o->zstd,
+                                           .objects = o->objects,
                                            .existing = o->loaded,
                                            .needs_all_nodes = load_reads_records(o) && !o->loaded,
                                            .records = o->records,
@@ -637,7 +646,7 @@ int load_main(const struct args *args)
     o.run_id = rng_mix(uv_hrtime() ^ (uint64_t)getpid() << 40);
     b.options = &o;
     driver->options = o.driver;
-    if (report_check_path("--histogram", o.histogram) != 0 ||
+    if (transcript_start() != 0 || report_check_path("--histogram", o.histogram) != 0 ||
         !driver_init(driver, args->command->words))
         return 1;
 

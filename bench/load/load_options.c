@@ -22,7 +22,7 @@ static bool parse_value_sizes(const char *text, struct load_options *o)
     return units_parse_size(low, &o->value_min) &&
            units_parse_size(dots != NULL ? dots + 2 : low, &o->value_max) &&
            VALUE_MIN <= o->value_min && o->value_min <= o->value_max &&
-           o->value_max <= KHO_VALUE_MAX;
+           o->value_max <= (o->objects ? LOAD_OBJECT_BYTES_MAX : KHO_VALUE_MAX);
 }
 
 static const struct option_spec common_options[] = {
@@ -72,7 +72,7 @@ static const struct option_spec common_options[] = {
      "The nodes' CPU time and memory are not reported."},
     {"value", "SIZE",
      "Value size from 40 B to 16 MiB, or a uniformly distributed range such as 100..4K. Default: "
-     "300."},
+     "300. An object has up to 256 MiB, and 8 MiB by default."},
     {"pack", "N",
      "Make each value a pack of N events, of which each has a key of 16 bytes and --value bytes. "
      "The rates still count a pack as one record."},
@@ -90,7 +90,10 @@ static const struct option_spec common_options[] = {
 
 const struct program load_program = {.name = "kho-bench", .globals = common_options};
 
-static const char records_help[] = "Records to load first. Default: 100000.";
+static const char records_help[] = "Records to load first. Default: 100000, or 64 objects.";
+static const char objects_help[] =
+    "Use objects, which the library streams in chunks, instead of records. Each of the --clients "
+    "has one in flight. The results count an object as one record.";
 static const char loaded_help[] =
     "With --cluster, skip loading and use the records that an earlier run left with --keep. Pass "
     "the same --records, --value, --incompressible and --seed. With the uniform distribution, each "
@@ -111,6 +114,7 @@ static const struct option_spec put_options[] = {
     {"loaded", NULL, loaded_help},
     {"shared", NULL, shared_help},
     {"distribution", "D", distribution_help},
+    {"objects", NULL, objects_help},
     {"first-key", "N",
      "Number of the first new key (0 by default). With --loaded, this adds records to a collection "
      "whose keys have lower numbers."},
@@ -122,6 +126,7 @@ static const struct option_spec put_options[] = {
 };
 
 static const struct option_spec get_options[] = {
+    {"objects", NULL, objects_help},
     {"records", "N", records_help},
     {"loaded", NULL, loaded_help},
     {"distribution", "D", distribution_help},
@@ -145,14 +150,16 @@ const struct command load_commands[LOAD_COMMANDS] = {
          .examples = "kho-bench put --batch 256 --inflight 8\n"
                      "kho-bench put --batch 1 --inflight 64 --value 4K\n"
                      "kho-bench put --batch 1 --find-rate 'p99<5ms' --html put.html\n"
-                     "kho-bench put --conditional --records 200000",
+                     "kho-bench put --conditional --records 200000\n"
+                     "kho-bench put --objects --value 64M --clients 4 --incompressible",
          .options = put_options},
     [LOAD_APPEND] = {"append", "[OPTION...]",
                      "Write records under keys that the library generates.",
                      .examples = "kho-bench append --batch 256 --inflight 8"},
     [LOAD_GET] = {"get", "[OPTION...]", "Read records by key from a majority of their replicas.",
                   .examples = "kho-bench get --batch 256 --inflight 8\n"
-                              "kho-bench get --records 1000000 --distribution zipfian",
+                              "kho-bench get --records 1000000 --distribution zipfian\n"
+                              "kho-bench get --objects --value 1M --records 500 --clients 8",
                   .options = get_options},
     [LOAD_MIXED] =
         {"mixed", "[OPTION...]", "Read and write records according to a YCSB workload.",
@@ -272,6 +279,29 @@ static bool conditional_check(const struct args *args, const struct load_options
     return true;
 }
 
+/* Rejects the options that do not apply to objects, and selects how they are written and read. */
+static bool objects_read(const struct args *args, struct load_options *o)
+{
+    if (!o->objects)
+        return true;
+    if (o->batch > 1 || o->inflight > 1 || is_open_loop(o) ||
+        (o->interface == INTERFACE_LIBUV && args_flag(args, "interface")))
+        return args_fail(args,
+                         "with --objects, each client makes one blocking call after the other; "
+                         "set the load with --clients, and not with --batch, --inflight, a "
+                         "rate or --interface libuv");
+    if (o->command == LOAD_PUT && (o->records > 0 || o->conditional))
+        return args_fail(
+            args, "put --objects writes each name once, so omit --records and --conditional");
+    if (args_flag(args, "pack"))
+        return args_fail(args, "a pack is a record, so --objects cannot be used with --pack");
+
+    o->batch = o->inflight = 1;
+    if (o->interface == INTERFACE_LIBUV)
+        o->interface = INTERFACE_BLOCKING;
+    return true;
+}
+
 static bool numbers_read(const struct args *args, struct load_options *o)
 {
     return options_seconds(args, "seconds", 0.05, 86400, &o->seconds) &&
@@ -297,7 +327,8 @@ static bool texts_read(const struct args *args, struct load_options *o)
 {
     static const char *const codecs[] = {"lz4", "zstd", NULL};
     static const char *const interfaces[] = {"libuv", "blocking", "relay", NULL};
-    const char *value = text_or(args, "value", "300"), *target = args_text(args, "find-rate");
+    const char *value = text_or(args, "value", o->objects ? "8M" : "300");
+    const char *target = args_text(args, "find-rate");
     uint64_t codec = 0, interface = INTERFACE_LIBUV, distribution = KEY_CHOICE_KINDS;
     if (!args_choice(args, "compression", codecs, &codec) ||
         !args_choice(args, "interface", interfaces, &interface) ||
@@ -311,8 +342,8 @@ static bool texts_read(const struct args *args, struct load_options *o)
         return args_fail(args, "--workload takes a to f, not '%s'", args_text(args, "workload"));
     if (!parse_value_sizes(value, o))
         return args_fail(
-            args, "--value takes a size from 40 B to 16 MiB, or a range such as 100..4K, not '%s'",
-            value);
+            args, "--value takes a size from 40 B to %s, or a range such as 100..4K, not '%s'",
+            o->objects ? "256 MiB" : "16 MiB", value);
     if (target != NULL && !latency_target_parse(target, &o->target))
         return args_fail(args, "--find-rate takes a target such as 'p99<5ms', not '%s'", target);
     return true;
@@ -351,11 +382,13 @@ bool load_options_read(const struct args *args, struct load_options *ret_options
                              .conditional = args_flag(args, "conditional"),
                              .kill = args_flag(args, "kill"),
                              .incompressible = args_flag(args, "incompressible"),
+                             .objects = args_flag(args, "objects"),
                              .rows = args_flag(args, "rows")};
-    o.records = load_reads_records(&o) ? 100000 : 0;
+    if (load_reads_records(&o))
+        o.records = o.objects ? 64 : 100000;
 
     if (!driver_options_read(args, &o.driver) || !numbers_read(args, &o) || !texts_read(args, &o) ||
-        !pack_read(args, &o) || !options_check(args, &o))
+        !objects_read(args, &o) || !pack_read(args, &o) || !options_check(args, &o))
         return false;
 
     options_fill_defaults(&o);

@@ -17,6 +17,9 @@ enum { LOAD_GROUP_RECORDS = 256 };
 /* --conditional remembers 24 bytes per overwritten key. This keeps all clients below 1 GB. */
 enum { LOAD_CONDITIONAL_RECORDS_MAX = 40000000 };
 
+/* Each client keeps a whole object in memory. */
+enum { LOAD_OBJECT_BYTES_MAX = 256 << 20 };
+
 enum load_command { LOAD_PUT, LOAD_APPEND, LOAD_GET, LOAD_MIXED, LOAD_COMMANDS };
 
 /* The interface through which the measured calls go. */
@@ -52,6 +55,7 @@ struct load_options {
     const struct ycsb_mix *mix;    /* the YCSB workload; only mixed uses it */
     uint64_t value_min, value_max; /* range of value sizes, in bytes */
     uint64_t pack;                 /* events per value (value.h), or 0 for plain values */
+    bool objects; /* Each record is an object (kho/object.h), and each call has one. */
     bool incompressible;
     uint64_t seed;
     uint64_t run_id;       /* a random number that tells this run from others; the caller sets it */

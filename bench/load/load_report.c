@@ -26,6 +26,8 @@ void load_report_settings(struct report *report, const struct load_options *o)
         json_object_set_new(settings, "cluster", json_string(o->driver.cluster));
     if (o->pack > 0)
         json_object_set_new(settings, "pack", json_integer((json_int_t)o->pack));
+    if (o->objects)
+        json_object_set_new(settings, "objects", json_true());
     if (o->percent > 0)
         json_object_set_new(settings, "percent", json_real(o->percent));
     if (o->target.name != NULL)

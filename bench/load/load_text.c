@@ -61,7 +61,10 @@ static struct text several(uint64_t number, const char *noun)
 static struct text operations(const struct load_options *o)
 {
     struct text text = {"gets by key"};
-    if (o->command == LOAD_MIXED)
+    if (o->objects)
+        snprintf(text.s, sizeof text.s, "%s objects",
+                 o->command == LOAD_PUT ? "durable puts of new" : "gets of whole");
+    else if (o->command == LOAD_MIXED)
         snprintf(text.s, sizeof text.s, "YCSB workload %c", o->mix->letter);
     else if (o->command == LOAD_APPEND)
         return (struct text){"durable appends under generated keys"};
@@ -114,6 +117,8 @@ static void heading_records(struct report *report, const struct load_options *o)
     report_line(report, "Values", "%s%s%s, %s", units_format_size(o->value_min, min),
                 range ? " to " : "", range ? units_format_size(o->value_max, max) : "",
                 o->incompressible ? "random bytes" : "compressible JSON");
+    if (o->objects)
+        report_line(report, "Objects", "each counts as one record");
     if (o->pack > 0)
         report_line(report, "Packs", "%s per value", several(o->pack, "event").s);
     if (o->records > 0)
@@ -213,7 +218,7 @@ static void summary_search(struct report *r, const struct latency_target *target
 static void summary_speed(struct report *r, const struct load_options *o)
 {
     double median = row(r, "interval.p99.median"), worst = row(r, "interval.p99.worst");
-    report_line(r, "Rate", "%s records/s, %s MB/s", count(row(r, "rate")).s,
+    report_line(r, "Rate", "%s records/s, %s MB/s", (o->objects ? figure : count)(row(r, "rate")).s,
                 figure(row(r, "bandwidth")).s);
     if (row(r, "rate.failed") > 0)
         report_line(r, "Failures", "another %s records/s FAILED or were wrong",

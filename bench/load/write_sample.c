@@ -12,9 +12,9 @@ void write_sample_init(struct write_sample *sample, size_t value_bytes_max)
 {
     memset(sample, 0, sizeof *sample);
     sample->set_count = WRITE_SAMPLE_SETS;
-    while (2 * (uint64_t)sample->set_count * value_bytes_max > WRITE_SAMPLE_BYTES_MAX)
+    while (sample->set_count > 1 &&
+           2 * (uint64_t)sample->set_count * value_bytes_max > WRITE_SAMPLE_BYTES_MAX)
         sample->set_count /= 2;
-    KHO_ASSERT(sample->set_count > 0);
 }
 
 static struct write_set *set_of(struct write_sample *sample, uint64_t number)

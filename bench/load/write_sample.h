@@ -45,7 +45,7 @@ static inline bool version_precedes(struct kho_version a, struct kho_version b)
     return a.counter != b.counter ? a.counter < b.counter : a.writer < b.writer;
 }
 
-/* Sets up an empty sample for values of up to `value_bytes_max`, which is at most KHO_VALUE_MAX. */
+/* Sets up an empty sample for values of up to `value_bytes_max`. It has room for at least two. */
 void write_sample_init(struct write_sample *sample, size_t value_bytes_max);
 /* Adds a copy of an acknowledged write, whose version is not zero. It may displace that of another
  * record. */

@@ -22,6 +22,7 @@ static const char style[] =
     "body{font:15px/1.45 system-ui,sans-serif;max-width:900px;margin:2em auto;padding:0 1em}\n"
     "h1{font-size:1.5em;line-height:1.25}h2{font-size:1.05em;margin:1.6em 0 .4em}\n"
     "summary{margin:1.6em 0 .4em;font-weight:700}.orange{color:#d9730d}\n"
+    ".message{margin:.8em 0;padding:.4em .8em;border-left:4px solid #d9730d;background:#fdf1e5}\n"
     "th{text-align:left;vertical-align:top;font-weight:400;opacity:.7;min-width:6em}\n"
     "td{padding:0 .4em}td.number{text-align:right}\n";
 
@@ -49,6 +50,15 @@ static void put_lines(FILE *out, const json_t *section)
     fputs("</table>\n", out);
 }
 
+static void put_messages(FILE *out, const json_t *messages)
+{
+    for (size_t i = 0; i < json_array_size(messages); i++) {
+        fputs("<p class='message'>", out);
+        put_escaped(out, json_array_get(messages, i));
+        fputs("</p>\n", out);
+    }
+}
+
 static void put_rows(FILE *out, const json_t *rows)
 {
     fputs("<details><summary>All results</summary><table>\n", out);
@@ -70,8 +80,8 @@ static void put_rows(FILE *out, const json_t *rows)
     fputs("</table></details>\n", out);
 }
 
-/* Writes the page: the summary, the charts, the setup from the report's heading, and all rows.
- * Returns 0, or -1 if a chart is missing. */
+/* Writes the page: the warnings, the summary, the charts, the setup from the report's heading, and
+ * all rows. Returns 0, or -1 if a chart is missing. */
 static int put_page(FILE *out, const struct report *report, bool ok)
 {
     const json_t *heading = json_array_get(report->sections, 0);
@@ -88,6 +98,7 @@ static int put_page(FILE *out, const struct report *report, bool ok)
 
     if (!ok)
         fputs("<p class='orange'>The run failed or was interrupted.</p>\n", out);
+    put_messages(out, json_object_get(report->root, "messages"));
     put_lines(out, json_array_get(report->sections, 1));
 
     int rc = chart_put_trials(out, json_object_get(report->root, "trials"),

@@ -5,8 +5,8 @@
 
 #include "bench/util/report.h"
 
-/* Writes the report's text, charts of its members "trials" and "series", and its rows. `ok` is
- * false if the run has failed. Returns 0, or -1 after a message on stderr. */
+/* Writes the report's member "messages", its text, charts of its members "trials" and "series", and
+ * its rows. `ok` is false if the run has failed. Returns 0, or -1 after a message on stderr. */
 int page_write(const struct report *report, bool ok, const char *path);
 
 #endif

@@ -2,6 +2,7 @@
 until Ctrl-C, and the cluster as it is. Runs that declare a shared collection cause no alarm."""
 
 import datetime
+import html
 import json
 import os
 import re
@@ -160,6 +161,29 @@ def test_national_ends_after_a_signal_although_its_calls_hang(cluster):
     assert "stopping;" in result.text and "stopped by SIGINT" in result.text and report["interrupted"], str(result)
     assert rows["load.population.records"] > 0, rows
     assert rows["load.population.failed"] == 0, "the run did not wait for the deadline of its call: %s" % rows
+
+
+def test_objects_are_checked_and_the_reports_repeat_every_message(cluster):
+    objects = ["--objects", "--value", "1100K", "--warmup", "0", "--seconds", "0.1"]
+    result = bench(cluster, "put", *objects, "--keep", "--html", path("page.html")).wait()
+    report, rows = read_report()
+    assert rows["read_back"] == rows["sampled"] > 0, rows
+
+    say("the page and the JSON have what the terminal has shown, up to the cleanup")
+    shown = re.findall(r"^kho-bench: .*", result.text, re.M)
+    page = Path(path("page.html")).read_text(encoding="utf-8")
+    assert shown == report["messages"] == [html.unescape(line) for line in re.findall(r"<p class='message'>(.*)</p>", page)]
+    assert "kept the collection" in shown[-1]
+
+    say("the command line sees the same object, and one more byte fails a later run")
+    original = cluster.kho("get", "bench.load", "rec:000000000000").out
+    assert len(original) == 1100 << 10
+    reading = ["get", *objects, "--loaded", "--records", "1"]
+    bench(cluster, *reading).wait()
+    Path(path("longer")).write_bytes(original + b"x")
+    cluster.kho("put", "bench.load", "rec:000000000000", "@" + path("longer"))
+    bench(cluster, *reading).wait(expect=1)
+    assert any("1 differed" in line for line in read_report()[0]["messages"])
 
 
 def test_rates_count_only_stored_records(cluster):

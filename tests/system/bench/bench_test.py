@@ -95,7 +95,8 @@ def test_put_reads_acknowledged_records_back():
 def test_busy_machine_causes_a_warning():
     for _ in range(os.cpu_count()):
         start_subprocess(["sh", "-c", "while :; do :; done"])
-    assert "of the processor" in run(BENCH, "put", "--rate", "100", "--batch", "1", *COMMON, within=120).text
+    result = run(BENCH, "put", "--rate", "100", "--batch", "1", *COMMON, "--html", path("page.html"), within=120)
+    assert "of the processor" in result.text and "of the processor" in Path(path("page.html")).read_text(encoding="utf-8")
 
 
 @pytest.mark.slow
@@ -113,6 +114,9 @@ def test_scans_have_rows_of_their_own():
 @pytest.mark.parametrize("command", [
     "put --batch 1 --inflight 64 --records 500 --value 100..2000",
     "put --conditional --batch 16 --records 500",
+    "put --records 1000 --distribution skewed --batch 64",
+    "put --objects --value 3M --incompressible",
+    "get --objects --value 100..3M --records 8 --clients 2 --interface relay",
     "append --batch 16 --incompressible",
     "append --batch 1 --pack 64",
     "get --records 1000 --distribution skewed",

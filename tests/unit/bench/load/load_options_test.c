@@ -40,6 +40,11 @@ static void defaults(void **state)
     assert_int_equal(options.records, 0);
     assert_int_equal(parse(LOAD_GET, ""), 0);
     assert_int_equal(options.records, 100000);
+    assert_int_equal(parse(LOAD_GET, "--objects"), 0);
+    assert_int_equal(options.records, 64);
+    assert_int_equal(options.value_max, 8 << 20);
+    assert_int_equal(options.batch * options.inflight, 1);
+    assert_int_equal(options.interface, INTERFACE_BLOCKING);
 }
 
 /* Options accept "--name value", "--name=value" and units, and may repeat a value. */
@@ -177,6 +182,12 @@ static void refused(void **state)
         {LOAD_GET, "--clients 65", "--clients"},
         {LOAD_GET, "--clients 8 --records 7", "--records"},
         {LOAD_PUT, "--rate 0", "--rate"},
+        {LOAD_PUT, "--objects --inflight 2", "--clients"},
+        {LOAD_GET, "--objects --batch 2", "--clients"},
+        {LOAD_PUT, "--objects --rate 5", "--clients"},
+        {LOAD_PUT, "--objects --records 5", "--records"},
+        {LOAD_PUT, "--objects --pack 2", "--pack"},
+        {LOAD_PUT, "--objects --value 257M", "256 MiB"},
         {LOAD_PUT, "--seed 99999999999999999999", "--seed"},
     };
     (void)state;
