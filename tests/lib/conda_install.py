@@ -17,8 +17,8 @@ async def install(prefix: str, *packages: str) -> None:
     # Like the system's programs, these must trust the CAs that the admin has installed, such as that of a proxy.
     system = ssl.get_default_verify_paths()
     for name, target in ("cert.pem", system.cafile), ("certs", system.capath):
-        if target:
-            link = pathlib.Path(prefix, "ssl", name)
+        link = pathlib.Path(prefix, "ssl", name)
+        if target and link.exists():
             link.rename(link.with_name(name + ".conda"))
             link.symlink_to(target)
 

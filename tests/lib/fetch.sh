@@ -26,19 +26,26 @@ fetch_cmake() {
     link_programs cmake/cmake/data/bin/{cmake,ctest}
 }
 
-# Neither Debian nor PyPI has this Python, but conda-forge does, and PyPI has conda's own installer. Its latest release
-# needs Python 3.10, so the Python 3.9 of RHEL 9 gets an earlier one.
+# conda_install DIRECTORY PACKAGE...: replaces the directory with packages of conda-forge, and leaves none after a failure.
+# PyPI has conda's own installer. Its latest release needs Python 3.10, so the Python 3.9 of RHEL 9 gets an earlier one.
+conda_install() {
+    local status=0
+    rm -rf "$1"
+    pip_install "$tools/rattler" 'py-rattler<=0.30.2' && PYTHONPATH=$tools/rattler python3 -B "$here/conda_install.py" "$@" ||
+        status=1
+    rm -rf "$tools/rattler"
+    [ $status = 0 ] || rm -rf "$1"
+    return $status
+}
+
+# Neither Debian nor PyPI has this Python, but conda-forge does.
 fetch_interpreter() {
     if [ ! -x "$tools/python/bin/$python" ]; then
         echo "installing $python from conda-forge in $tools/bin"
-        rm -rf "$tools/python"
-        if ! pip_install "$tools/rattler" 'py-rattler<=0.30.2' ||
-            ! PYTHONPATH=$tools/rattler python3 -B "$here/conda_install.py" "$tools/python" "python=${python#python}" pip; then
-            rm -rf "$tools"/{python,rattler}
+        if ! conda_install "$tools/python" "python=${python#python}" pip; then
             echo "install-deps: cannot fetch $python; allow access to the package index and to conda-forge, or put $python into PATH" >&2
             return 1
         fi
-        rm -rf "$tools/rattler"
     fi
     link_programs "python/bin/$python"
 }
@@ -133,7 +140,19 @@ fetch_oldest_system() {
 
 fetch_newest_ansible() { "$tools/python/bin/python" -m pip install --quiet ansible-core==2.22.1; }
 
-fetch_s3_servers() {
-    [ -x "$tools/servers/bin/garage" ] || ! command -v micromamba >/dev/null ||
-        micromamba create --quiet --yes --prefix "$tools/servers" --channel conda-forge minio-server seaweedfs garage
+# --- The peers of bench/compare -------------------------------------------------------------------
+
+# fetch_peers NAME PACKAGE...: the file `packages` marks the directory as complete.
+fetch_peers() {
+    [ "$(cat "$tools/$1/packages" 2>/dev/null)" != "${*:2}" ] || return 0
+    echo "installing ${*:2} from conda-forge in $tools/$1"
+    if ! conda_install "$tools/$1" "${@:2}"; then
+        echo "install-deps: cannot fetch ${*:2}; allow access to the package index and to conda-forge" >&2
+        return 1
+    fi
+    echo "${*:2}" >"$tools/$1/packages"
 }
+
+fetch_databases() { fetch_peers databases 'postgresql>=18' 'valkey-server>=9.1'; }
+
+fetch_s3_servers() { fetch_peers servers minio-server seaweedfs garage; }
