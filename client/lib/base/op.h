@@ -43,4 +43,16 @@ struct client_op {
     struct principal peer;
 };
 
+/* A driver with TLS may have the core pass it each send buffer as soon as that is filled
+ * (client_set_encryptor()). Large values then need not be copied into the buffer.
+ *
+ * `parts` are the op's `len` bytes, in parts of CLIENT_SEND_PART bytes, of which the last may be
+ * shorter. They are borrowed for the call, in which the driver must not call the core. The op is
+ * then queued as usual, with `data` set to NULL, and a failure is reported after that. */
+enum { CLIENT_SEND_PART = 16 << 10 }; /* the size of a full TLS record */
+struct client_encryptor {
+    void (*encrypt)(void *arg, struct client_op *op, const uint8_t *const *parts);
+    void *arg;
+};
+
 #endif

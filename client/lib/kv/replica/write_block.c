@@ -4,7 +4,8 @@
  * write_block_pack() then moves a block's replica ops from the queue into a frame, at that session
  * and at the others.
  *
- * If memory runs out or the records do not compress, they are sent individually. */
+ * If memory runs out or the records do not compress, they are sent individually. So are most
+ * records of a collection whose recent blocks have not compressed (compression_runs.h). */
 #include "client/lib/kv/replica/write_block.h"
 
 #include <internal/proto/block_codec.h>
@@ -66,20 +67,41 @@ static uint32_t bytes_available(const struct client *client, const struct sessio
     return bytes;
 }
 
-/* Compresses the records encoded in `raw`, and points their key ops to the resulting block. If the
- * records have too few bytes or compress too little, or memory runs out, it marks them to be sent
+/* Compresses the records of the key ops, which have `raw_len` bytes, into `to`. Returns the length
+ * of the result, or 0 if they are better sent as they are. */
+static uint32_t records_compress(struct client *client, struct key_op *const *key_ops,
+                                 uint32_t count, uint32_t raw_len, uint8_t *to)
+{
+    KHO_ASSERT(raw_len <= KHO_BLOCK_RAW_MAX);
+    if (raw_len < WRITE_BLOCK_RAW_MIN)
+        return 0;
+
+    struct compression_run *run =
+        compression_run_of(&client->block_runs, key_ops[0]->record.collection, raw_len);
+    uint32_t stored_len = 0;
+    if (compression_run_tries(run)) {
+        uint8_t raw[KHO_BLOCK_RAW_MAX];
+        size_t used = 0;
+        for (uint32_t i = 0; i < count; i++)
+            used += record_encode(&key_ops[i]->record, raw + used);
+        KHO_ASSERT(used == raw_len);
+
+        /* It must save an eighth, which is the nodes' rule for storing a block compressed. */
+        stored_len = compress_block(raw, raw_len, to, raw_len - raw_len / 8);
+    }
+    compression_run_note(run, stored_len > 0);
+    return stored_len;
+}
+
+/* Compresses the records of the key ops, and points those to the resulting block. If the records
+ * have too few bytes or compress too little, or memory runs out, it marks them to be sent
  * individually instead. */
 static void write_block_compress(struct client *client, struct key_op **key_ops, uint32_t count,
-                                 const uint8_t *raw, uint32_t raw_len)
+                                 uint32_t raw_len)
 {
     uint8_t stored[KHO_BLOCK_RAW_MAX];
     struct write_block *write_block = NULL;
-    uint32_t n = 0;
-    KHO_ASSERT(raw_len <= KHO_BLOCK_RAW_MAX);
-
-    /* Compression must save an eighth, which is the nodes' rule for storing a block compressed. */
-    if (raw_len >= WRITE_BLOCK_RAW_MIN)
-        n = compress_block(raw, raw_len, stored, raw_len - raw_len / 8);
+    uint32_t n = records_compress(client, key_ops, count, raw_len, stored);
 
     size_t pointers = count * sizeof(struct key_op *);
     if (n > 0)
@@ -115,7 +137,6 @@ bool write_block_make(struct client *client, struct session *session)
 
     const struct key_op *first = head->key_op;
     uint32_t left = bytes_available(client, session, first);
-    uint8_t raw[KHO_BLOCK_RAW_MAX];
     struct key_op *key_ops[WRITE_BLOCK_RECORDS_MAX];
     uint32_t count = 0, used = 0;
 
@@ -136,11 +157,11 @@ bool write_block_make(struct client *client, struct session *session)
         uint32_t size = (uint32_t)record_size(&key_op->record);
         if (used + size > KHO_BLOCK_RAW_MAX || count == WRITE_BLOCK_RECORDS_MAX ||
             (used >= target && left >= WRITE_BLOCK_RAW_MIN)) {
-            write_block_compress(client, key_ops, count, raw, used);
+            write_block_compress(client, key_ops, count, used);
             count = used = 0;
         }
 
-        used += (uint32_t)record_encode(&key_op->record, raw + used);
+        used += size;
         key_ops[count++] = key_op;
         left -= (uint32_t)kho_min(size, left);
     }
@@ -148,7 +169,7 @@ bool write_block_make(struct client *client, struct session *session)
     /* If the remaining records have too few bytes for a block, they stay in the queue, and may join
      * a block of the next compression batch. */
     if (used >= WRITE_BLOCK_RAW_MIN)
-        write_block_compress(client, key_ops, count, raw, used);
+        write_block_compress(client, key_ops, count, used);
     return true;
 }
 

@@ -115,11 +115,87 @@ static void test_one_batch_per_step(void **state)
     expect_batches(20, COMPRESSION_BATCH_MAX);
 }
 
+static void fill_with_noise(uint8_t *to, size_t len)
+{
+    struct kho_random random;
+    kho_random_init(&random, 1);
+    for (size_t i = 0; i < len; i++)
+        to[i] = (uint8_t)kho_random_next(&random);
+}
+
+/* Puts a bulk, and returns the number of blocks in which it has reached a node. */
+static uint32_t blocks_of(struct fake_cluster *cluster, bool is_noise)
+{
+    static struct bulk_put bulk;
+    uint32_t before = cluster->nodes[0].blocks;
+    bulk_make(&bulk);
+    if (is_noise)
+        fill_with_noise((uint8_t *)bulk.values, sizeof bulk.values);
+    bulk_put(cluster, &bulk);
+    fake_run(cluster, 100, NULL);
+    applied(&bulk);
+    assert_int_equal(bulk_stored(cluster, &bulk, 0), COUNT);
+    return cluster->nodes[0].blocks - before;
+}
+
+/* After a run of blocks that did not compress, the client tries only samples, until one does. */
+static void test_blocks_are_sampled(void **state)
+{
+    (void)state;
+    struct fake_cluster *cluster = fake_open();
+    const uint32_t blocks = blocks_of(cluster, false);
+    assert_in_range(blocks, 3, 4);
+    for (uint32_t failed = 0; failed <= COMPRESSION_SAMPLE_INTERVAL; failed += blocks)
+        blocks_of(cluster, true);
+
+    assert_int_equal(blocks_of(cluster, false), 0);
+    for (uint32_t missed = blocks; missed < COMPRESSION_SAMPLE_INTERVAL; missed += blocks)
+        blocks_of(cluster, false);
+    assert_int_equal(blocks_of(cluster, false), blocks);
+    fake_destroy(cluster);
+}
+
+/* Puts one value, and returns true if it has reached a node compressed. */
+static bool is_compressed(struct fake_cluster *cluster, size_t len, bool is_noise)
+{
+    static uint8_t value[COMPRESSION_RUN_BYTES_MAX + 1];
+    const struct kho_item item = {.key = "k", .key_len = 1, .value = value, .value_len = len};
+    struct fake_done done = {};
+    kho_call_id call;
+    memset(value, 'a', len);
+    if (is_noise)
+        fill_with_noise(value, len);
+    assert_int_equal(client_records(cluster->client, CLIENT_PUT, "people", &item, 1, 0, &done,
+                                    cluster->now, &call),
+                     0);
+    fake_run(cluster, 100, NULL);
+    assert_true(done.completed && done.done.status == 0);
+    return fake_find(&cluster->nodes[0], 1, "k", 1)->codec != KHO_CODEC_NONE;
+}
+
+/* The same holds for single values, but a large one is always tried, and so are blocks. */
+static void test_values_are_sampled(void **state)
+{
+    (void)state;
+    struct fake_cluster *cluster = fake_open();
+    for (uint32_t i = 0; i <= COMPRESSION_SAMPLE_INTERVAL; i++)
+        assert_false(is_compressed(cluster, CLIENT_COMPRESS_MIN, true));
+    assert_true(is_compressed(cluster, COMPRESSION_RUN_BYTES_MAX + 1, false));
+    assert_true(blocks_of(cluster, false) > 0);
+
+    for (uint32_t i = 1; i < 2 * COMPRESSION_SAMPLE_INTERVAL; i++)
+        assert_int_equal(is_compressed(cluster, CLIENT_COMPRESS_MIN, false),
+                         i >= COMPRESSION_SAMPLE_INTERVAL);
+    fake_destroy(cluster);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_new_version),
         cmocka_unit_test(test_one_batch_per_step),
+        cmocka_unit_test(test_blocks_are_sampled),
+        cmocka_unit_test(test_values_are_sampled),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -3,7 +3,7 @@
 #include "node/store/log/packer.h"
 #include "tests/lib/unit.h"
 
-enum { RUN = 10 * PACKER_SAMPLE_INTERVAL };
+enum { RUN = 10 * COMPRESSION_SAMPLE_INTERVAL };
 
 /* Packs a block with one record of `len` bytes, and returns true if it was compressed. */
 static bool is_compressed(struct packer *packer, uint32_t collection, uint32_t len, bool is_text)
@@ -48,20 +48,21 @@ static void compression_resumes(void **state)
         uint32_t missed = 0;
         pack_noise(&packer, 1, run);
         while (!is_compressed(&packer, 1, 8000, true))
-            assert_in_range(++missed, 1, run < PACKER_SAMPLE_INTERVAL ? 0 : PACKER_SAMPLE_INTERVAL);
+            assert_in_range(++missed, 1,
+                            run < COMPRESSION_SAMPLE_INTERVAL ? 0 : COMPRESSION_SAMPLE_INTERVAL);
         assert_true(is_compressed(&packer, 1, 8000, true));
         most_missed = (uint32_t)kho_max(most_missed, missed);
     }
-    assert_int_equal(most_missed, PACKER_SAMPLE_INTERVAL - 1);
+    assert_int_equal(most_missed, COMPRESSION_SAMPLE_INTERVAL - 1);
 }
 
 /* A run does not affect other collections, or small blocks. */
 static void others_are_unaffected(void **state)
 {
     (void)state;
-    for (uint32_t other = 2; other < 3 * PACKER_COLLECTIONS; other++) {
+    for (uint32_t other = 2; other < 3 * COMPRESSION_COLLECTIONS; other++) {
         struct packer packer = {0};
-        pack_noise(&packer, 1, PACKER_SAMPLE_INTERVAL + 1);
+        pack_noise(&packer, 1, COMPRESSION_SAMPLE_INTERVAL + 1);
         assert_true(is_compressed(&packer, 1, 1000, true));
         assert_true(is_compressed(&packer, other, 8000, true));
     }
