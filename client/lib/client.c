@@ -289,6 +289,12 @@ void client_set_crypto(struct client *client, const struct crypto *crypto)
     client->trust_check_s = 0;
 }
 
+void client_set_encryptor(struct client *client, struct client_encryptor encryptor)
+{
+    KHO_ASSERT(client->crypto != NULL);
+    client->encryptor = encryptor;
+}
+
 void client_tick(struct client *client, struct kho_now now)
 {
     /* This runs first, so that the timers below see the newer map if a call needs it. */

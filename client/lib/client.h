@@ -60,6 +60,8 @@ void client_disconnected(struct client *client, int32_t conn, int error, struct 
 /* Replaces options.crypto after the certificate files were reloaded. The old object is not used
  * after the call. From the next step on, the core renews its connections (rpc/trust.h). */
 void client_set_crypto(struct client *client, const struct crypto *crypto);
+/* Sets the driver's encryptor (base/op.h). The client must have a certificate. */
+void client_set_encryptor(struct client *client, struct client_encryptor encryptor);
 /* Runs the timers that are due. */
 void client_tick(struct client *client, struct kho_now now);
 /* Ends a step: packs the waiting work into sends, and makes the step's results available. */

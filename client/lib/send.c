@@ -58,6 +58,7 @@ static void send_seal(const struct client *client, struct send_buffer *block,
         header.map_hash = client->map.hash;
         header.cluster = client->map.cluster;
     }
+    header.short_checksum = client->crypto != NULL; /* such a client always uses TLS */
     KHO_ASSERT(header.length <= send_free_bytes(block));
     wire_frame_seal(block->bytes + block->len, &header, false);
     block->len += header.length;
@@ -121,7 +122,8 @@ static void send_stream(struct client *client, struct session *session, struct s
     if (inflight->request == NULL)
         memset(to, 0, len);
     else
-        memcpy(to, inflight->request->data + session->stream_sent, len);
+        send_buffer_add_value(client, block, to, inflight->request->data + session->stream_sent,
+                              len);
 
     /* The node responds only to the whole value, so each send of a part restarts the timeout
      * (session_sent()). */
@@ -223,7 +225,8 @@ static uint32_t send_entry_attestations(const struct replica_op *replica_op)
     return replica_op->kind == REPLICA_OP_WRITE ? proof_of_write(replica_op).count : 1;
 }
 
-static void send_entry(const struct replica_op *replica_op, uint8_t *to)
+static void send_entry(const struct client *client, struct send_buffer *block,
+                       const struct replica_op *replica_op, uint8_t *to)
 {
     const struct key_op *key_op = replica_op->key_op;
     if (replica_op->kind == REPLICA_OP_PROBE) {
@@ -249,7 +252,9 @@ static void send_entry(const struct replica_op *replica_op, uint8_t *to)
             query.mode = KHO_READ_SUMMARY;
         wire_read_request_encode(&query, to);
     } else {
-        record_encode(&key_op->record, to + replica_op_preamble_encode(replica_op, to));
+        to += replica_op_preamble_encode(replica_op, to);
+        to += record_encode_header(&key_op->record, to);
+        send_buffer_add_value(client, block, to, key_op->record.value, key_op->record.stored_len);
     }
 }
 
@@ -265,7 +270,7 @@ static const uint8_t send_types[REPLICA_OP_KINDS] = {
  * frame. It is not called again then, so that a frame compresses at most one batch. */
 static uint32_t send_entries(struct client *client, struct session *session,
                              struct request_frame *frame, bool blocks_attempted, uint32_t max,
-                             uint8_t *to, uint32_t capacity)
+                             struct send_buffer *block, uint8_t *to, uint32_t capacity)
 {
     bool write = frame->kind == REPLICA_OP_WRITE;
     uint32_t used = 0, values = 0, attestations = 0;
@@ -301,7 +306,7 @@ static uint32_t send_entries(struct client *client, struct session *session,
         /* A record that one replica gets uncompressed no longer joins a block for the others. */
         if (write && replica_op->key_op->write_block == NULL)
             replica_op->key_op->standalone = true;
-        send_entry(replica_op, to + used);
+        send_entry(client, block, replica_op, to + used);
         used += size;
         replica_op_sent(replica_op, frame);
     }
@@ -411,9 +416,10 @@ static int send_key_op_frame(struct client *client, struct session *session,
     frame->request.end = request_frame_end;
 
     uint8_t *to = block->bytes + block->len + KHO_FRAME_HEADER;
-    uint32_t used = blocks_ready
-                        ? write_block_pack(session, frame, max, to, capacity, &block->raw_bytes)
-                        : send_entries(client, session, frame, blocks_attempted, max, to, capacity);
+    uint32_t used =
+        blocks_ready
+            ? write_block_pack(session, frame, max, to, capacity, &block->raw_bytes)
+            : send_entries(client, session, frame, blocks_attempted, max, block, to, capacity);
     KHO_ASSERT(frame->count > 0);
 
     struct inflight *inflight =
@@ -473,9 +479,8 @@ static void send_emit(struct client *client, struct session *session, struct sen
 
     block->op.kind = CLIENT_OP_SEND;
     block->op.conn = session->conn;
-    block->op.data = block->bytes;
-    block->op.len = block->len;
     block->op.owner = session;
+    send_buffer_finish(client, block);
     queue_push(&client->outbox, &block->op.link);
 }
 

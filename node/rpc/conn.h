@@ -108,6 +108,7 @@ struct conn {
     bool close_issued;
     bool admitted;        /* counted in shared->admitted_count */
     bool accepts_notices; /* the client accepts NOTICE frames */
+    bool short_checksums; /* its responses get short checksums (wire.h) */
     bool is_tool;         /* the client is no service, but a command or a job (overload.h) */
     bool is_crowded;      /* its latest bytes have waited for many others (crowding.h) */
     bool admin; /* the client connected as an admin, and has sent no user put or get since */

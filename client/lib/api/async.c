@@ -407,6 +407,8 @@ int async_open(struct uv_loop_s *loop, const struct client_options *options, kho
     struct client_options core_options = *options;
     core_options.entropy = os_entropy;
     error = client_create(&core_options, os_seed(), os_now(), &client->core);
+    if (error == 0 && client->tls != NULL)
+        client_set_encryptor(client->core, tls_filter_encryptor(client->tls));
     if (error == 0 && opened != NULL)
         error = async_connect(client, 0, opened, arg, NULL);
     if (error != 0) {

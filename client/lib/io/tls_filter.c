@@ -1,9 +1,9 @@
 /* tls_filter.c: owns the TLS state of a client's connections, and its credentials (tls_filter.h).
  *
  * A CONNECT op goes to net.c unchanged, but the core learns of its end only after the handshake.
- * SEND ops wait here. The first one is encrypted straight from the core's buffer, and ends when
- * net.c has sent its records. Received bytes are decrypted into one buffer that all connections
- * share. A CLOSE op goes to net.c, and ends after the ops that still wait here.
+ * A SEND op is encrypted at once, normally before the core queues it (struct client_encryptor). It
+ * waits here until net.c has sent its records. Received bytes are decrypted into one buffer that
+ * all connections share. A CLOSE op goes to net.c, and ends after the ops that still wait here.
  *
  * A failure during the handshake ends the CONNECT op with its cause, and a later one is reported as
  * a disconnection.
@@ -22,13 +22,17 @@
 
 enum { PLAIN_BYTES = 256 << 10, CHECK_INTERVAL_NS = 1000000000 };
 
+static_assert((size_t)CLIENT_SEND_PART == TLS_RECORD_BYTES);
+
 struct channel {
     struct tls *tls;           /* NULL until TCP has connected */
     struct client_op *connect; /* the core's CONNECT op, during the handshake */
-    struct queue sends;        /* the core's SEND ops */
-    bool first_encrypted;      /* the first op in `sends` has been encrypted into `tls` */
-    struct client_op records;  /* our SEND op for the TLS records; `len` is 0 unless in flight */
-    struct queue ready_link;   /* in filter->ready */
+    /* The core's SEND ops. Each is complete once `sent_bytes` has reached its member `driver`. */
+    struct queue sends;
+    uint32_t sent_bytes;      /* the encrypted bytes that net.c has sent, modulo 2^32 */
+    int send_error;           /* why an op could not be encrypted, or 0 */
+    struct client_op records; /* our SEND op for the TLS records; `len` is 0 unless in flight */
+    struct queue ready_link;  /* in filter->ready */
     bool ended; /* the channel has failed or is closing, so the core gets no more input */
     bool mute;  /* the channel sends nothing more */
 };
@@ -163,9 +167,21 @@ static void channel_end_connect(struct tls_filter *filter, struct channel *chann
 static void channel_end_send(struct tls_filter *filter, struct channel *channel, int result,
                              struct kho_now now)
 {
-    channel->first_encrypted = false;
     op_end(filter, KHO_CONTAINER_OF(queue_pop(&channel->sends), struct client_op, link), result,
            now);
+}
+
+/* Ends the core's SEND ops whose encrypted bytes have all been sent. After a failure, the ops end
+ * only when the connection is closed. */
+static void channel_complete_sends(struct tls_filter *filter, struct channel *channel,
+                                   struct kho_now now)
+{
+    while (!channel->ended && channel->send_error == 0 && !queue_empty(&channel->sends)) {
+        const struct client_op *op = KHO_CONTAINER_OF(channel->sends.next, struct client_op, link);
+        if ((int32_t)(op->driver - channel->sent_bytes) > 0)
+            return;
+        channel_end_send(filter, channel, 0, now);
+    }
 }
 
 /* Reports the first failure to the core, which then closes the connection. */
@@ -266,11 +282,11 @@ static void channel_sent(struct tls_filter *filter, struct channel *channel, str
         return;
     }
 
-    /* The core's SEND op is complete only when all of its encrypted bytes have been sent. */
     tls_sent(channel->tls, len);
-    channel_schedule(filter, channel);
-    if (channel->first_encrypted && tls_output(channel->tls).len == 0)
-        channel_end_send(filter, channel, 0, now);
+    channel->sent_bytes += (uint32_t)len;
+    if (tls_output_len(channel->tls) > 0)
+        channel_schedule(filter, channel);
+    channel_complete_sends(filter, channel, now);
 }
 
 static void channel_closed(struct tls_filter *filter, struct channel *channel, struct kho_now now)
@@ -299,20 +315,31 @@ static void filter_completed(void *arg, struct client_op *op, struct kho_now now
 
 /* --- Ops for net.c ---------------------------------------------------------------------------- */
 
+/* Encrypts an op of the core, whose bytes are `parts`, or op->data if that is NULL. */
+static void filter_encrypt(void *arg, struct client_op *op, const uint8_t *const *parts)
+{
+    struct channel *channel = channel_find(arg, op->conn);
+    KHO_ASSERT(channel != NULL && tls_peer(channel->tls) != NULL);
+    if (channel->ended || channel->send_error != 0)
+        return;
+
+    fork_guard_enter();
+    channel->send_error = parts != NULL ? tls_send_parts(channel->tls, parts, op->len)
+                                        : tls_send(channel->tls, op->data, op->len);
+    fork_guard_leave();
+    op->driver = channel->sent_bytes + (uint32_t)tls_output_len(channel->tls);
+}
+
+struct client_encryptor tls_filter_encryptor(struct tls_filter *filter)
+{
+    return (struct client_encryptor){.encrypt = filter_encrypt, .arg = filter};
+}
+
 /* Returns the op that sends the channel's next records, or NULL. */
-static struct client_op *channel_next_op(struct tls_filter *filter, struct channel *channel)
+static struct client_op *channel_next_op(struct channel *channel)
 {
     if (channel->mute || channel->records.len > 0)
         return NULL;
-    if (!channel->ended && !channel->first_encrypted && !queue_empty(&channel->sends)) {
-        const struct client_op *op = KHO_CONTAINER_OF(channel->sends.next, struct client_op, link);
-        fork_guard_enter();
-        int error = tls_send(channel->tls, op->data, op->len);
-        fork_guard_leave();
-        channel->first_encrypted = error == 0;
-        if (error != 0)
-            channel_fail(filter, channel, error, os_now());
-    }
 
     struct crypto_bytes output = tls_output(channel->tls);
     channel->records.data = output.data;
@@ -337,8 +364,13 @@ static bool filter_submit(struct tls_filter *filter, struct client_op *op)
         return true;
     }
 
-    KHO_ASSERT(channel != NULL && tls_peer(channel->tls) != NULL);
+    if (op->data != NULL)
+        filter_encrypt(filter, op, NULL);
     queue_push(&channel->sends, &op->link);
+    if (channel->send_error != 0)
+        channel_fail(filter, channel, channel->send_error, os_now());
+    else if (tls_output_len(channel->tls) == 0) /* its records have left with earlier ones */
+        channel_complete_sends(filter, channel, os_now());
     channel_schedule(filter, channel);
     return false;
 }
@@ -352,7 +384,7 @@ static struct client_op *filter_next_op(void *arg)
         struct client_op *op = NULL;
         struct queue *link;
         while (op == NULL && (link = queue_pop(&filter->ready)) != NULL)
-            op = channel_next_op(filter, KHO_CONTAINER_OF(link, struct channel, ready_link));
+            op = channel_next_op(KHO_CONTAINER_OF(link, struct channel, ready_link));
         if (op != NULL)
             return op;
 

@@ -22,6 +22,8 @@ int tls_filter_create(struct net *net, const struct certs *certs, tls_filter_rel
                       struct tls_filter **ret_filter);
 /* Frees the filter, after `net` has closed or if it was never started. NULL is allowed. */
 void tls_filter_destroy(struct tls_filter *filter);
+/* Returns the encryptor for the core, which is valid as long as the filter. */
+struct client_encryptor tls_filter_encryptor(struct tls_filter *filter);
 /* Loads the files now, even if they seem unchanged. */
 void tls_filter_reload(struct tls_filter *filter, struct kho_now now);
 

@@ -352,7 +352,7 @@ static void session_hello_send(struct client *client, struct session *session, s
     /* A connection to a seed is flagged as an admin connection. It is brief, and an admin tool
      * needs one to get the map before it can make any call. */
     bool admin = session->endpoint->seed || session_serves_admin(client);
-    hello.flags = KHO_CLIENT_NOTICES | (admin ? KHO_CLIENT_ADMIN : 0) |
+    hello.flags = KHO_CLIENT_NOTICES | KHO_CLIENT_SHORT_CHECKSUMS | (admin ? KHO_CLIENT_ADMIN : 0) |
                   (client->is_tool ? KHO_CLIENT_TOOL : 0);
     hello.purpose = purpose_id(client->purpose, strlen(client->purpose));
 

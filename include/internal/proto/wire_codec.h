@@ -111,23 +111,27 @@ static inline int wire_hello_node_decode(const uint8_t *from, struct wire_hello_
 
 /* --- Frames ----------------------------------------------------------------------------------- */
 
-static inline uint64_t wire_checksum_split(const uint8_t *frame, const uint8_t *body,
-                                           size_t body_len)
+/* Returns the hash of the header without its checksum field. */
+static inline uint64_t wire_checksum_short(const uint8_t *frame)
 {
-    /* The hash of the header without its checksum field (56 bytes) seeds the hash of the body. */
     uint8_t header[KHO_FRAME_HEADER - 8];
     memcpy(header, frame, 8);
     memcpy(header + 8, frame + 16, KHO_FRAME_HEADER - 16);
-    uint64_t hash = XXH3_64bits(header, sizeof header);
-    return XXH3_64bits_withSeed(body, body_len, hash);
+    return XXH3_64bits(header, sizeof header);
+}
+static inline uint64_t wire_checksum_split(const uint8_t *frame, const uint8_t *body,
+                                           size_t body_len)
+{
+    return XXH3_64bits_withSeed(body, body_len, wire_checksum_short(frame));
 }
 static inline uint64_t wire_checksum(const uint8_t *frame, size_t length)
 {
     return wire_checksum_split(frame, frame + KHO_FRAME_HEADER, length - KHO_FRAME_HEADER);
 }
 /* Writes a 64-byte frame header, including the checksum, to `frame`. The body is at `body`, which
- * need not follow the header in memory. The body has header->length - 64 bytes. Bytes 40 to 55 hold
- * `wall_ms` and `durable` if `response` is true, else the cluster id. */
+ * need not follow the header in memory. The body has header->length - 64 bytes, and is not read for
+ * a short checksum. Bytes 40 to 55 hold `wall_ms` and `durable` if `response` is true, else the
+ * cluster id. */
 static inline void wire_frame_seal_split(uint8_t *frame, const struct wire_header *header,
                                          bool response, const uint8_t *body)
 {
@@ -151,7 +155,9 @@ static inline void wire_frame_seal_split(uint8_t *frame, const struct wire_heade
     kho_store16(frame + 60, header->labels);
     kho_store16(frame + 62, header->actors_len);
 
-    kho_store64(frame + 8, wire_checksum_split(frame, body, header->length - KHO_FRAME_HEADER));
+    uint32_t body_len = header->length - KHO_FRAME_HEADER;
+    kho_store64(frame + 8, header->short_checksum ? wire_checksum_short(frame)
+                                                  : wire_checksum_split(frame, body, body_len));
 }
 /* Writes the header of a frame whose body is already in place after it. */
 static inline void wire_frame_seal(uint8_t *frame, const struct wire_header *header, bool response)
@@ -196,7 +202,12 @@ static inline int wire_frame_decode(const uint8_t *frame, struct wire_header *re
     memcpy(h.cluster.bytes, frame + 40, 16);
 
     KHO_ASSERT(h.length >= KHO_FRAME_HEADER && h.length <= KHO_FRAME_MAX);
-    if (kho_load64(frame + 8) != wire_checksum(frame, h.length))
+
+    /* Corruption is as unlikely to produce the right short checksum as the right long one, so the
+     * receiver need not know which kind to expect. */
+    uint64_t checksum = kho_load64(frame + 8);
+    h.short_checksum = checksum == wire_checksum_short(frame);
+    if (!h.short_checksum && checksum != wire_checksum(frame, h.length))
         return KHO_ECHECKSUM;
     if (h.type < WIRE_PROBE || h.type >= WIRE_TYPE_END || h.count > KHO_FRAME_ENTRIES_MAX ||
         h.status > 0 || (h.labels > 1 && h.labels != h.count) ||

@@ -36,6 +36,8 @@ enum {
     KEY_UPDATE_BYTES = 1 << 20
 };
 
+static_assert(TLS_RECORD_BYTES == SSL3_RT_MAX_PLAIN_LENGTH);
+
 /* AES-GCM is safe for about 2^24.5 records per key (RFC 8446, section 5.5), and OpenSSL does not
  * change the key by itself. The unit test lowers this number. */
 #ifndef TLS_RECORDS_PER_KEY
@@ -120,6 +122,11 @@ static struct chunk *output_reserve(struct tls *tls, size_t len)
     *chunk = (struct chunk){.size = size};
     queue_push(&tls->output, &chunk->link);
     return chunk;
+}
+
+size_t tls_output_len(const struct tls *tls)
+{
+    return tls->output_len;
 }
 
 struct crypto_bytes tls_output(struct tls *tls)
@@ -463,7 +470,8 @@ int tls_receive(struct tls *tls, struct crypto_bytes *input, uint8_t *plain, siz
     return tls->error != 0 ? tls->error : (int)len;
 }
 
-int tls_send(struct tls *tls, const uint8_t *plain, size_t len)
+/* Prepares the key and the output for `len` bytes of plaintext. Returns 0 or the error. */
+static int send_begin(struct tls *tls, size_t len)
 {
     KHO_ASSERT(tls->established);
 
@@ -471,7 +479,7 @@ int tls_send(struct tls *tls, const uint8_t *plain, size_t len)
     if (tls->error != 0 || len == 0)
         return tls->error == 0 || tls->error == -ENOMEM ? tls->error : KHO_ETLS;
 
-    size_t records = (len + SSL3_RT_MAX_PLAIN_LENGTH - 1) / SSL3_RT_MAX_PLAIN_LENGTH, written;
+    size_t records = (len + TLS_RECORD_BYTES - 1) / TLS_RECORD_BYTES;
     if (tls->records_sent + records > TLS_RECORDS_PER_KEY) {
         if (SSL_key_update(tls->ssl, SSL_KEY_UPDATE_NOT_REQUESTED) != 1)
             return fail_in_openssl(tls);
@@ -480,10 +488,28 @@ int tls_send(struct tls *tls, const uint8_t *plain, size_t len)
 
     /* Reserve one chunk for all records, so that the driver sends them at once. `records` is an
      * estimate, because a peer may ask for smaller records (RFC 6066). */
-    if (output_reserve(tls, len + records * RECORD_OVERHEAD) == NULL)
-        return tls->error;
+    return output_reserve(tls, len + records * RECORD_OVERHEAD) != NULL ? 0 : tls->error;
+}
+
+static int encrypt(struct tls *tls, const uint8_t *plain, size_t len)
+{
+    size_t written;
     if (SSL_write_ex(tls->ssl, plain, len, &written) != 1)
         return fail_in_openssl(tls);
     KHO_ASSERT(written == len);
     return 0;
+}
+
+int tls_send(struct tls *tls, const uint8_t *plain, size_t len)
+{
+    int error = send_begin(tls, len);
+    return error != 0 || len == 0 ? error : encrypt(tls, plain, len);
+}
+
+int tls_send_parts(struct tls *tls, const uint8_t *const *parts, size_t len)
+{
+    int error = send_begin(tls, len);
+    for (size_t at = 0; at < len && error == 0; at += TLS_RECORD_BYTES)
+        error = encrypt(tls, parts[at / TLS_RECORD_BYTES], kho_min(len - at, TLS_RECORD_BYTES));
+    return error;
 }

@@ -11,6 +11,8 @@
 /* The first byte of a TLS connection. A plain HELLO starts with a different byte. */
 #define TLS_FIRST_BYTE 0x16u
 
+enum { TLS_RECORD_BYTES = 16 << 10 }; /* the most plaintext in one record */
+
 struct tls;
 
 enum tls_side { TLS_CLIENT, TLS_NODE };
@@ -46,6 +48,11 @@ const char *tls_error_detail(const struct tls *tls);
  * -ENOMEM or KHO_ETLS. The output takes as much memory as the bytes, so the caller bounds it by
  * sending it before it adds more. Each call starts a new record. */
 int tls_send(struct tls *tls, const uint8_t *plain, size_t len);
+/* Like tls_send(), for `len` bytes that lie in parts of TLS_RECORD_BYTES. The last part may be
+ * shorter. */
+int tls_send_parts(struct tls *tls, const uint8_t *const *parts, size_t len);
+/* Returns the number of bytes that wait to be sent. */
+size_t tls_output_len(const struct tls *tls);
 /* Returns the next bytes to send, which have length 0 if there are none. They stay at their address
  * until tls_sent(), even if other calls add output, so a send may be in flight meanwhile. */
 struct crypto_bytes tls_output(struct tls *tls);

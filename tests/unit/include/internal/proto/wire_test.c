@@ -66,6 +66,27 @@ static void test_hello(void **state)
     assert_int_equal(n2.status, KHO_ECLUSTER);
 }
 
+/* A short checksum covers every bit of the header, and none of the body. */
+static void test_short_checksum(void **state)
+{
+    (void)state;
+    uint8_t frame[KHO_FRAME_HEADER + 100] = {};
+    struct wire_header header = {.length = sizeof frame, .type = WIRE_DATA}, out;
+    wire_frame_seal(frame, &header, false);
+    assert_int_equal(wire_frame_decode(frame, &out), 0);
+    assert_false(out.short_checksum);
+
+    header.short_checksum = true;
+    wire_frame_seal_split(frame, &header, false, NULL);
+    for (size_t bit = 32; bit < sizeof frame * 8; bit++) {
+        frame[bit / 8] ^= (uint8_t)(1u << (bit % 8));
+        assert_int_equal(wire_frame_decode(frame, &out),
+                         bit / 8 < KHO_FRAME_HEADER ? KHO_ECHECKSUM : 0);
+        frame[bit / 8] ^= (uint8_t)(1u << (bit % 8));
+    }
+    assert_true(out.short_checksum);
+}
+
 /* A frame survives encoding and decoding, and any flipped bit or invalid length is refused. */
 static void test_frame(void **state)
 {
@@ -289,9 +310,10 @@ static void test_entries(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_hello),        cmocka_unit_test(test_frame),
-        cmocka_unit_test(test_frame_fields), cmocka_unit_test(test_labels),
-        cmocka_unit_test(test_block_header), cmocka_unit_test(test_entries),
+        cmocka_unit_test(test_hello),          cmocka_unit_test(test_frame),
+        cmocka_unit_test(test_frame_fields),   cmocka_unit_test(test_labels),
+        cmocka_unit_test(test_block_header),   cmocka_unit_test(test_entries),
+        cmocka_unit_test(test_short_checksum),
     };
     return cmocka_run_group_tests_name("wire", tests, NULL, NULL);
 }

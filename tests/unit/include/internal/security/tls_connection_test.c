@@ -88,6 +88,19 @@ static void test_any_division(void **state)
     }
 }
 
+/* Scattered parts make as few records as one message would, also in one piece. */
+static void test_parts(void **state)
+{
+    (void)state;
+    const uint8_t *const parts[] = {message + 100000, message, message + 50000};
+    assert_int_equal(tls_send_parts(client, parts, 40000), 0);
+    assert_int_equal(tls_output(client).len, 40000 + 3 * RECORD_OVERHEAD);
+    assert_int_equal(tls_output_len(client), tls_output(client).len);
+    assert_int_equal(transfer(client, node), 40000);
+    for (size_t at = 0; at < 40000; at += RECORD)
+        assert_memory_equal(received + at, parts[at / RECORD], kho_min(40000 - at, RECORD));
+}
+
 /* Output that is being sent stays at its address while more is added. */
 static void test_output_does_not_move(void **state)
 {
@@ -273,6 +286,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup(test_handshake, connected),
         cmocka_unit_test_setup(test_any_division, connected),
+        cmocka_unit_test_setup(test_parts, connected),
         cmocka_unit_test_setup(test_output_does_not_move, connected),
         cmocka_unit_test_setup(test_key_update, connected),
         cmocka_unit_test_setup(test_key_update_flood, connected),
