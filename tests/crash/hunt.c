@@ -191,6 +191,24 @@ static void violation(struct hunt *hunt, const char *what, int64_t detail)
     fflush(stdout);
 }
 
+/* Reads only the key of a large record that `whole` has read. Returns what is wrong, or NULL. */
+static const char *key_read_check(struct runner *runner, const struct store_read *whole)
+{
+    struct store_read read = {.collection = whole->collection,
+                              .partition = whole->partition,
+                              .hash = whole->hash,
+                              .needs_value = store_needs_no_value};
+    if (!runner_read(runner, &read))
+        return "a read of a key did not complete";
+
+    const struct record *a = &whole->record, *b = &read.record;
+    bool same = read.status == 0 && read.state == whole->state && b->value == NULL &&
+                kho_bytes_equal(a->key, a->key_len, b->key, b->key_len) &&
+                kho_id_equal(&a->hash, &b->hash) && version_compare(a->version, b->version) == 0;
+    store_read_end(runner->store, &read);
+    return same ? NULL : "a read of a key differs from the read of its record";
+}
+
 /* Checks the damage markers and every key of a store whose recovery has finished, and reports each
  * violation. Returns false if the store did not start or a read did not complete. */
 static bool store_check(struct hunt *hunt, struct runner *runner, bool may_suspect)
@@ -230,6 +248,8 @@ static bool store_check(struct hunt *hunt, struct runner *runner, bool may_suspe
         const char *wrong = oracle_check(&hunt->oracle, i, &read);
         if (hunt->reads_acknowledge)
             oracle_observed(&hunt->oracle, i, &read);
+        if (wrong == NULL && read.status == 0 && read.record.raw_len > BLOCK_RAW_MAX)
+            wrong = key_read_check(runner, &read);
         store_read_end(runner->store, &read);
         if (wrong != NULL)
             violation(hunt, wrong, i);

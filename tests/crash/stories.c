@@ -86,6 +86,8 @@ static void append(struct hunt *hunt, struct runner *runner, struct kho_random *
     uint64_t before = hunt->oracle.acknowledged;
     for (uint32_t i = 0; i < 24 && !runner->over; i++) {
         burst(hunt, runner, rng);
+        if (i % 12 == 5) /* a split block (block.h) */
+            put(hunt, runner, below(rng, KEYS), BLOCK_RAW_MAX + 500);
         if (below(rng, 6) == 0)
             runner_advance(runner, 60);
     }

@@ -71,6 +71,38 @@ static void check_zstd(struct block_header header, const uint8_t *raw)
     KHO_ASSERT(memcmp(back, raw, header.raw_len) == 0);
 }
 
+/* Makes the input the start of a large record. Its block must open, in parts and as a whole, and
+ * a changed byte must fail exactly the checks that cover it. */
+static void check_split(struct block_header header, const uint8_t *bytes, size_t len)
+{
+    enum { BODY = BLOCK_RAW_MAX + 1 };
+    static uint8_t block[BLOCK_HEADER + BODY];
+    size_t changed = header.raw_len % (BLOCK_HEADER + 2 * BLOCK_KEY_PART);
+    memset(block, 0, sizeof block);
+    memcpy(block + BLOCK_HEADER, bytes, kho_min(len, BODY));
+    header.raw_len = header.stored_len = BODY;
+    header.codec = KHO_CODEC_NONE;
+    header.body_hash = content_hash(block + BLOCK_HEADER, BODY);
+    block_seal(header, &g_identity, block);
+
+    KHO_ASSERT(block_header_decode(block, &g_identity, &header) == 0 && header.split);
+    KHO_ASSERT(block_open(&header, &g_identity, block));
+
+    /* The copy ends with the key part, so that a sanitizer sees any access beyond it. */
+    struct record record;
+    uint8_t *part = fuzz_copy(block, BLOCK_HEADER + BLOCK_KEY_PART);
+    KHO_ASSERT(block_open_key(&header, &g_identity, part));
+    KHO_ASSERT(record_decode_header(part + BLOCK_HEADER, BLOCK_KEY_PART, &record) ==
+               record_decode_header(block + BLOCK_HEADER, BODY, &record));
+    free(part);
+
+    block[changed] ^= 1;
+    bool valid = block_header_decode(block, &g_identity, &header) == 0;
+    KHO_ASSERT(!valid || !block_open(&header, &g_identity, block));
+    KHO_ASSERT((valid && block_open_key(&header, &g_identity, block)) ==
+               (changed >= BLOCK_HEADER + BLOCK_KEY_PART));
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
 {
     uint8_t encoded[BLOCK_HEADER];
@@ -83,8 +115,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
                                   .codec = bytes[4],
                                   .stored_len = (uint32_t)(len - FIXED),
                                   .records = 1};
-    if (header.codec == 0)
+    if (header.codec == 0) {
+        check_split(header, bytes + FIXED, len - FIXED);
         header.raw_len = header.stored_len;
+    }
     if (header.stored_len > header.raw_len)
         return 0;
     header.body_hash = content_hash(bytes + FIXED, header.stored_len);

@@ -349,14 +349,15 @@ static uint64_t proven_durable(const struct image *image)
 }
 
 static int read_key(struct image *image, struct store *store, const struct rig_key *key,
-                    struct store_read *read)
+                    bool with_value, struct store_read *read)
 {
     struct store_done done;
     *read = (struct store_read){.collection = key->collection,
                                 .partition = key->partition,
                                 .hash = key->hash,
                                 .key = key->key,
-                                .key_len = key->key_len};
+                                .key_len = key->key_len,
+                                .needs_value = with_value ? NULL : store_needs_no_value};
     if (!store_read(store, read, g_now)) {
         run(image, store, false);
         bool finished = store_next_done(store, &done);
@@ -412,7 +413,15 @@ static void check_keys(struct image *image, struct store *store, uint8_t mode)
                 least = image->records[i].counter;
         store_probe(store, &(struct wire_probe_request){key.collection, key.partition, key.hash}, 1,
                     &probe);
-        int status = read_key(image, store, &key, &read);
+
+        /* The key of a large record is verified without its value (block.h). */
+        if (read_key(image, store, &key, false, &read) == 0 && read.state != WIRE_ABSENT) {
+            KHO_ASSERT(kho_bytes_equal(read.record.key, read.record.key_len, key.key, key.key_len));
+            KHO_ASSERT(forged || written(image, number, read.record.version) != NULL);
+        }
+        store_read_end(store, &read);
+
+        int status = read_key(image, store, &key, true, &read);
         /* Check for damage markers only after the read, because the read may have created one. */
         bool known = store_unknown_marker(store, key.partition) == 0 && !store_suspect(store);
         if (status == 0 && read.state != WIRE_ABSENT) {
@@ -517,7 +526,7 @@ static struct store *write_and_restart(struct image *image, struct store *store)
     store = start(image, false);
     if (store_phase(store) == STORE_FAILED)
         return store;
-    status = store_map(store) != NULL ? read_key(image, store, &key, &read) : KHO_EUNKNOWN;
+    status = store_map(store) != NULL ? read_key(image, store, &key, true, &read) : KHO_EUNKNOWN;
     if (taken && status == 0 && store_unknown_marker(store, key.partition) == 0)
         KHO_ASSERT(read.state == WIRE_PRESENT && read.record.stored_len == sizeof value &&
                    memcmp(read.record.value, value, sizeof value) == 0);

@@ -106,5 +106,8 @@ target_link_options(unit_tls_handshake_test PRIVATE LINKER:--wrap=resources_get)
 # This test counts the scans of the index.
 target_link_options(unit_reader_test PRIVATE LINKER:--wrap=index_scan)
 
+# This test writes the blocks of an earlier release.
+target_link_options(unit_key_read_test PRIVATE LINKER:--wrap=block_seal)
+
 # This test makes the allocation of the N-th response buffer fail.
 target_link_options(unit_response_memory_test PRIVATE LINKER:--wrap=buffers_get)

@@ -240,6 +240,7 @@ static bool group_read(struct request *request, const struct wire_list_entry *en
     /* A sequential read does not delay its block's eviction from the cache, and fails instead of
      * waiting for memory. */
     slot->read.sequential = true;
+    slot->read.needs_value = KHO_MUTATION(group_lists_values) ? NULL : store_needs_no_value;
     slot->read_started = true;
     queue_push(&request->queued_slots, &slot->link);
 

@@ -239,6 +239,7 @@ static void list_prepare_read(const struct request *request, const struct wire_l
     read->hash.high = entry->fingerprint.high;
     read->hash.low = (uint64_t)entry->fingerprint.low << 56;
     read->sequential = true;
+    read->needs_value = request->query.brief ? store_needs_no_value : NULL;
 }
 
 /* Issues the read for an entry, or queues the entry without a record. Returns false and sets

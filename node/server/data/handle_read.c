@@ -402,6 +402,9 @@ static void read_prepare(struct store_read *read, const struct wire_read_request
     read->hash = query->hash;
     read->key = query->key_len > 0 ? query->key : NULL;
     read->key_len = query->key_len;
+    if (!read_has_value(query->mode))
+        read->needs_value =
+            query->mode == KHO_READ_SUMMARY ? summary_needs_value : store_needs_no_value;
 }
 
 /* Takes a read slot (coroutine.h) for an entry that has been looked up in the index. The caller

@@ -29,12 +29,17 @@ static const uint8_t *value_start(const struct server *server, const struct reco
     return server->chunk_buffer;
 }
 
+bool summary_needs_value(const struct record *record)
+{
+    return object_key_name_len(record->key, record->key_len) == record->key_len &&
+           record->raw_len <= SUMMARY_MAX;
+}
+
 int summary_measure(const struct server *server, const struct record *record)
 {
     struct access_policy policy = {0};
     if (access_policy_load(server, &policy, record->collection) != 0 || !policy.objects ||
-        object_key_name_len(record->key, record->key_len) != record->key_len ||
-        record->raw_len > SUMMARY_MAX)
+        !summary_needs_value(record))
         return 0;
 
     /* The client gets only a part of the value, so it cannot verify the content hash itself

@@ -7,6 +7,8 @@
 
 /* Returns the most bytes in the summary of a value that is stored in `stored_len` bytes. */
 uint32_t summary_len_max(uint32_t stored_len);
+/* Returns true if the record may be the head of an object. Only then must its value be read. */
+bool summary_needs_value(const struct record *record);
 /* Returns the length of the record's summary, 0 if the record is not the head of an object, or
  * KHO_EDAMAGED if its value does not match its content hash. */
 int summary_measure(const struct server *server, const struct record *record);

@@ -23,15 +23,16 @@ enum {
     AT_STORED = 76,
     AT_RECORDS = 80,
     AT_CODEC = 84,
-    AT_FLAGS = 85,
+    AT_SPLIT = 85,
     AT_HASH = 96,
-    AT_RESERVED = 112,
+    AT_KEY_CHECK = 112,
     AT_AUTHENTICATOR = 144,
     AT_CHECKSUM = 176
 };
 static_assert(AT_CHECKSUM + 16 == BLOCK_HEADER, "the checksum ends the header");
 static_assert(BLOCK_HEADER % BLOCK_ALIGN == 0, "a block's body is aligned like its header");
 static_assert(AT_AUTHENTICATOR + AUTHENTICATOR + 8 == AT_CHECKSUM, "8 bytes stay reserved");
+static_assert(BLOCK_KEY_PART == 1096, "the length of a key part belongs to the stored format");
 
 void unit_header_begin(uint8_t *to, uint32_t magic, uint64_t sequence_or_segment,
                        const struct identity *identity)
@@ -79,6 +80,7 @@ static void header_begin(const struct block_header *header, const struct identit
 {
     KHO_ASSERT(header->records > 0);
     KHO_ASSERT(header->stored_len <= header->raw_len);
+    KHO_ASSERT(!header->split || header->stored_len > BLOCK_RAW_MAX);
     memset(to, 0, BLOCK_HEADER);
     unit_header_begin(to, BLOCK_MAGIC, header->sequence, identity);
     kho_store32(to + AT_COLLECTION, header->collection);
@@ -88,6 +90,7 @@ static void header_begin(const struct block_header *header, const struct identit
     kho_store32(to + AT_STORED, header->stored_len);
     kho_store32(to + AT_RECORDS, header->records);
     to[AT_CODEC] = header->codec;
+    to[AT_SPLIT] = header->split;
 }
 
 static void header_finish(struct kho_id body_hash, uint8_t *to)
@@ -102,33 +105,64 @@ void block_header_encode(const struct block_header *header, const struct identit
 {
     KHO_ASSERT(!identity_encrypts(identity));
     header_begin(header, identity, to);
+    if (header->split)
+        memcpy(to + AT_KEY_CHECK, content_hash(to + BLOCK_HEADER, BLOCK_KEY_PART).bytes, 16);
     header_finish(header->body_hash, to);
 }
 
-static struct encrypted_unit unit_of(const struct block_header *header, uint8_t *block)
+/* Returns the value part of a split block, or the whole body of any other. */
+static struct encrypted_unit main_unit(const struct block_header *header, uint8_t *block)
 {
+    uint32_t skip = header->split ? BLOCK_KEY_PART : 0;
     return (struct encrypted_unit){.offset = header->offset,
                                    .header = {block, AT_HASH},
+                                   .body = block + BLOCK_HEADER + skip,
+                                   .body_len = header->stored_len - skip};
+}
+
+/* Every header lies at a multiple of BLOCK_ALIGN, so no other unit has this odd offset. */
+static struct encrypted_unit key_unit(const struct block_header *header, uint8_t *block)
+{
+    return (struct encrypted_unit){.offset = header->offset + 1,
+                                   .header = {block, AT_HASH},
                                    .body = block + BLOCK_HEADER,
-                                   .body_len = header->stored_len};
+                                   .body_len = BLOCK_KEY_PART};
 }
 
 void block_encrypt(const struct block_header *header, const struct identity *identity,
                    uint8_t *block)
 {
-    const struct encrypted_unit unit = unit_of(header, block);
+    KHO_ASSERT(header->offset % BLOCK_ALIGN == 0);
     header_begin(header, identity, block);
+    if (header->split) {
+        uint8_t authenticator[AUTHENTICATOR];
+        const struct encrypted_unit key = key_unit(header, block);
+        unit_encrypt(&identity->encryption, &key, authenticator);
+        memcpy(block + AT_KEY_CHECK, authenticator + NONCE_PREFIX, CIPHER_TAG_SIZE);
+    }
+
+    const struct encrypted_unit unit = main_unit(header, block);
     unit_encrypt(&identity->encryption, &unit, block + AT_AUTHENTICATOR);
-    header_finish(content_hash(unit.body, unit.body_len), block);
+    header_finish(content_hash(block + BLOCK_HEADER, header->stored_len), block);
 }
 
-static bool reserved_fields_zero(const uint8_t *from, bool encrypted)
+void block_seal(struct block_header header, const struct identity *identity, uint8_t *block)
 {
-    static const uint8_t zeros[AT_CHECKSUM - AT_RESERVED];
-    size_t tail = AT_AUTHENTICATOR + (encrypted ? AUTHENTICATOR : 0);
-    return kho_load16(from + 6) == encrypted &&
-           memcmp(from + AT_FLAGS, zeros, AT_HASH - AT_FLAGS) == 0 &&
-           memcmp(from + AT_RESERVED, zeros, AT_AUTHENTICATOR - AT_RESERVED) == 0 &&
+    header.split = header.raw_len > BLOCK_RAW_MAX;
+    if (identity_encrypts(identity))
+        block_encrypt(&header, identity, block);
+    else
+        block_header_encode(&header, identity, block);
+}
+
+static bool reserved_fields_zero(const uint8_t *from, const struct block_header *h)
+{
+    static const uint8_t zeros[AT_CHECKSUM - AT_KEY_CHECK];
+    size_t middle = AT_KEY_CHECK + (h->split ? 16 : 0);
+    size_t tail = AT_AUTHENTICATOR + (h->encrypted ? AUTHENTICATOR : 0);
+    return kho_load16(from + 6) == h->encrypted && from[AT_SPLIT] == h->split &&
+           memcmp(from + AT_SPLIT + 1, zeros, AT_HASH - AT_SPLIT - 1) == 0 &&
+           memcmp(from + middle, zeros, AT_AUTHENTICATOR - middle) == 0 &&
            memcmp(from + tail, zeros, AT_CHECKSUM - tail) == 0;
 }
 
@@ -140,9 +174,11 @@ static int check_fields(const uint8_t *from, const struct block_header *h)
         return KHO_EMALFORMED;
     if (h->raw_len > BLOCK_RAW_MAX && (h->records > 1 || h->codec != KHO_CODEC_NONE))
         return KHO_EMALFORMED;
+    if (h->split && h->raw_len <= BLOCK_RAW_MAX)
+        return KHO_EMALFORMED;
     if (h->codec > BLOCK_CODEC_ZSTD || (h->codec == KHO_CODEC_NONE && h->stored_len != h->raw_len))
         return KHO_EMALFORMED;
-    if (h->offset % BLOCK_ALIGN != 0 || !reserved_fields_zero(from, h->encrypted))
+    if (h->offset % BLOCK_ALIGN != 0 || !reserved_fields_zero(from, h))
         return KHO_EMALFORMED;
     return 0;
 }
@@ -163,6 +199,7 @@ int block_header_decode(const uint8_t *from, const struct identity *identity,
         .stored_len = kho_load32(from + AT_STORED),
         .records = kho_load32(from + AT_RECORDS),
         .codec = from[AT_CODEC],
+        .split = from[AT_SPLIT] == 1,
         .encrypted = kho_load16(from + 6) == 1,
     };
     memcpy(h.body_hash.bytes, from + AT_HASH, 16);
@@ -211,12 +248,30 @@ bool block_body_matches(const struct block_header *header, const uint8_t *body)
     return kho_id_equal(&hash, &header->body_hash);
 }
 
+bool block_open_key(const struct block_header *header, const struct identity *identity,
+                    uint8_t *block)
+{
+    KHO_ASSERT(header->split);
+    const struct encrypted_unit key = key_unit(header, block);
+    if (!header->encrypted)
+        return memcmp(content_hash(key.body, key.body_len).bytes, block + AT_KEY_CHECK, 16) == 0;
+
+    /* The two parts share one nonce prefix, so that parts of different writes cannot be mixed. */
+    uint8_t authenticator[AUTHENTICATOR];
+    memcpy(authenticator, block + AT_AUTHENTICATOR, NONCE_PREFIX);
+    memcpy(authenticator + NONCE_PREFIX, block + AT_KEY_CHECK, CIPHER_TAG_SIZE);
+    return unit_decrypt(&identity->encryption, &key, authenticator);
+}
+
 bool block_open(const struct block_header *header, const struct identity *identity, uint8_t *block)
 {
     if (!header->encrypted)
         return block_body_matches(header, block + BLOCK_HEADER);
-    /* The authentication tag detects every change, so the body's hash need not be checked. */
-    const struct encrypted_unit unit = unit_of(header, block);
+
+    /* The authentication tags detect every change, so the body's hash need not be checked. */
+    if (header->split && !block_open_key(header, identity, block))
+        return false;
+    const struct encrypted_unit unit = main_unit(header, block);
     return unit_decrypt(&identity->encryption, &unit, block + AT_AUTHENTICATOR);
 }
 

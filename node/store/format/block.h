@@ -11,6 +11,17 @@
  * tell a writer how much its value has in common with a record that it may not read. Readers accept
  * such a block, because releases up to 0.5.0 have stored them.
  *
+ * The block of a large record is *split*, so that its key can be read without its value. The first
+ * BLOCK_KEY_PART (1,096) bytes of the body are the *key part*, which can be verified alone. They
+ * hold the record's header, key and lineage, and then the start of the value, so the length of a
+ * key stays secret. The rest of the body is the *value part*. Damage in either part loses the whole
+ * block (R2). Releases up to 0.6.0 have split no blocks, and compaction splits those that it
+ * copies.
+ *
+ * In an encrypted segment, each part is a unit of its own (encryption.h). Both tags cover the first
+ * 96 bytes of the header, and both nonces have the authenticator's prefix. A part is therefore
+ * valid only in its own place, and only together with the other part of the same write.
+ *
  * Header (192 bytes)
  *    off len field
  *      0   4 magic "khoB"
@@ -28,12 +39,15 @@
  *     76   4 stored_len   of the body as stored; raw_len if the codec is none, else less
  *     80   4 records      at least 1, at most one per 49 bytes of raw_len
  *     84   1 codec        0 none, 1 LZ4 (block format), 2 zstd (block_zstd.h)
- *     85   1 flags        reserved, 0
+ *     85   1 split        1 if the block is split, else 0; 0 if raw_len is at most 16 KiB
  *     86   2 reserved, 0
  *     88   8 reserved, 0
  *     96  16 body_hash    XXH3-128, canonical byte order, of the body as stored
- *    112  32 reserved, 0
- *    144  24 authenticator  of the body and the first 96 bytes of the header; 0 if not encrypted
+ *    112  16 key_check    the tag of the key part if it is encrypted, or else its XXH3-128 in
+ *                         canonical byte order; 0 if the block is not split
+ *    128  16 reserved, 0
+ *    144  24 authenticator  of the first 96 bytes of the header, and of the value part, or of the
+ *                         whole body if the block is not split; 0 if not encrypted
  *    168   8 reserved, 0
  *    176  16 checksum     XXH3-128, canonical byte order, of the preceding 176 bytes
  *
@@ -54,6 +68,7 @@ enum {
     BLOCK_ALIGN = 64,
     BLOCK_RAW_MAX = KHO_BLOCK_RAW_MAX, /* raw size limit of a packed block */
     BLOCK_BODY_MAX = KHO_RECORD_MAX,
+    BLOCK_KEY_PART = KHO_RECORD_PREFIX_MAX,
     SEGMENT_FORMAT = 3,                  /* the format version in all headers of a segment */
     BLOCK_CODEC_ZSTD = KHO_CODEC_LZ4 + 1 /* only for blocks on disk, and never on the wire */
 };
@@ -82,11 +97,17 @@ struct block_header {
     uint32_t stored_len;
     uint32_t records;
     uint8_t codec;
+    bool split;
     bool encrypted; /* set by block_header_decode() */
     struct kho_id body_hash;
 };
 
-/* Writes BLOCK_HEADER bytes to `to`, for a segment that is not encrypted. */
+/* Completes a new block, whose body follows the header at `block`. It writes the header, splits the
+ * block of a large record, and encrypts the body in an encrypted segment. `header.split` is
+ * ignored, and so is `header.body_hash` in an encrypted segment. */
+void block_seal(struct block_header header, const struct identity *identity, uint8_t *block);
+/* Writes BLOCK_HEADER bytes to `to`, for a segment that is not encrypted. If the block is split,
+ * its body must follow them. */
 void block_header_encode(const struct block_header *header, const struct identity *identity,
                          uint8_t *to);
 /* Writes the header of a block for an encrypted segment, and encrypts the body, which follows the
@@ -119,6 +140,9 @@ uint32_t block_pack(struct zstd_encoder *zstd, const uint8_t *raw, uint32_t raw_
 /* Returns true if the block at `block` is intact; its body can then be used. An encrypted body is
  * decrypted in place, so a block can be opened only once, and is destroyed if it is not intact. */
 bool block_open(const struct block_header *header, const struct identity *identity, uint8_t *block);
+/* Like block_open(), for only the key part of a split block. The value part need not be there. */
+bool block_open_key(const struct block_header *header, const struct identity *identity,
+                    uint8_t *block);
 /* Unpacks the body of an opened block into `to` (raw_len bytes). Returns 0, KHO_EMALFORMED or
  * KHO_ECHECKSUM. */
 int block_unpack(struct zstd_decoder *zstd, const struct block_header *header, const uint8_t *body,

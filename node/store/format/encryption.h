@@ -17,13 +17,16 @@
  *
  * The nonce is the prefix, followed by the header's offset in the segment (4 bytes). Between two
  * starts, the log writes each offset once. After a crash it may write an offset again whose first
- * write left no trace in the file, but did reach the device. The prefix then differs. */
+ * write left no trace in the file, but did reach the device. The prefix then differs.
+ *
+ * A split block (block.h) has two units. The nonce of its key part has the header's offset plus 1,
+ * which no other unit has, because headers lie at multiples of 64. */
 #ifndef KHO_NODE_STORE_FORMAT_ENCRYPTION_H
 #define KHO_NODE_STORE_FORMAT_ENCRYPTION_H
 
 #include <internal/proto/cipher.h>
 
-enum { AUTHENTICATOR = 8 + CIPHER_TAG_SIZE };
+enum { NONCE_PREFIX = 8, AUTHENTICATOR = NONCE_PREFIX + CIPHER_TAG_SIZE };
 
 /* How one segment is encrypted. */
 struct encryption {
@@ -32,9 +35,10 @@ struct encryption {
     uint64_t nonce_prefix; /* the first 8 bytes of each nonce; used only for writing */
 };
 
-/* The bytes that one authentication tag covers: a block, a commit's header or a footer. */
+/* The bytes that one authentication tag covers: a block or a part of one, a commit's header or a
+ * footer. */
 struct encrypted_unit {
-    uint64_t offset;            /* offset of the unit's header in the segment */
+    uint64_t offset;            /* the last 4 bytes of its nonce */
     struct crypto_bytes header; /* the part of its header that the tag covers */
     uint8_t *body;
     size_t body_len;

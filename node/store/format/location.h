@@ -82,6 +82,11 @@ static inline uint32_t location_bytes(uint64_t location)
 {
     return location_class_bytes((uint32_t)(location & 0x3Fu));
 }
+/* Returns true if the block is too long for small records. Otherwise it may be of either kind. */
+static inline bool location_is_large(uint64_t location)
+{
+    return (location & 0x3Fu) >= LOCATION_STEPS;
+}
 /* Returns the location with its size class set to 0. The slot and offset that remain identify the
  * block. */
 static inline uint64_t location_block(uint64_t location)

@@ -956,6 +956,8 @@ int manifest_decode(struct manifest *m, const uint8_t *from, size_t available)
     if (error != 0)
         return error;
 
+    m->old_format = kho_load16(from + 4) < MANIFEST_FORMAT;
+
     /* Without a valid checkpoint, the manifest is still usable. The offset 0 makes the store
      * replace the whole file instead of updating it in place. */
     size_t at = kho_round_up(length, MANIFEST_CHECKPOINT);

@@ -10,7 +10,8 @@
  * Header (256 bytes)
  *    off len field
  *      0   4 magic "khoN"
- *      4   2 format       11; format 10 is the same without cold segments
+ *      4   2 format       12; format 11 is the same without split blocks (block.h) in the segments,
+ *                         and format 10 also has no cold segments
  *      6   2 reserved
  *      8   8 length       of the header, the five lists and the envelope
  *     16  16 checksum     XXH3-128, canonical byte order, of the bytes from 32 to `length`,
@@ -142,7 +143,7 @@ struct shard_env;
 
 enum {
     MANIFEST_HEADER = 256,
-    MANIFEST_FORMAT = 11,
+    MANIFEST_FORMAT = 12,
     MANIFEST_FORMAT_MIN = 10,
     MANIFEST_CHECKPOINT = 4096,
     MANIFEST_SEGMENT = 160,
@@ -346,6 +347,7 @@ struct manifest {
     uint64_t checkpoint_offset;
     /* The file that was read lacked the valid checkpoint that its format requires. */
     bool checkpoint_damaged;
+    bool old_format; /* the file that was read had a format below MANIFEST_FORMAT */
 };
 
 void manifest_init(struct manifest *manifest, struct shard_env *env);

@@ -114,7 +114,7 @@ void commit_add_block(struct commit *commit, uint32_t collection, uint32_t raw_l
                                    .records = records,
                                    .codec = codec};
 
-    /* Hash the body while it is in the CPU cache. block_encrypt() hashes an encrypted body. */
+    /* Hash the body while it is in the CPU cache. block_seal() hashes an encrypted body. */
     if (!manifest_encrypts(&commit->shared->manifest))
         block->hash = content_hash(commit_next_body(commit), stored_len);
 
@@ -218,10 +218,7 @@ static struct kho_id encode_blocks(struct commit *commit, const struct identity 
                                       .records = b->records,
                                       .codec = b->codec,
                                       .body_hash = b->hash};
-        if (identity_encrypts(identity))
-            block_encrypt(&header, identity, commit->buffer + b->offset);
-        else
-            block_header_encode(&header, identity, commit->buffer + b->offset);
+        block_seal(header, identity, commit->buffer + b->offset);
         commit_hash_block_header(&headers_hash, commit->buffer + b->offset);
     }
     return headers_hash;

@@ -152,6 +152,11 @@ enum block_iter_status block_iter_peek(struct block_iter *iter, uint64_t *budget
             continue;
         }
 
+        if (iter->skips_large && ret_block->header.raw_len > BLOCK_RAW_MAX) {
+            *ret_block = (struct block_iter_item){.header = ret_block->header};
+            return BLOCK_ITER_FOUND;
+        }
+
         found = request_bytes(iter, BLOCK_HEADER + (size_t)ret_block->header.stored_len, &bytes);
         if (found != BLOCK_ITER_FOUND)
             return found;

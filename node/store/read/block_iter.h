@@ -34,9 +34,10 @@ struct block_iter {
     uint64_t segment;         /* segment id */
     struct identity identity; /* the identity that the segment's headers must have */
     uint64_t position, end;
-    uint32_t selected;        /* the argument of block_iter_select(), or 0 */
-    uint64_t range_end;       /* end of the selected range that holds `position` */
-    bool jumped;              /* set when regions are skipped; the caller may clear it */
+    uint32_t selected;  /* the argument of block_iter_select(), or 0 */
+    uint64_t range_end; /* end of the selected range that holds `position` */
+    bool skips_large;   /* the caller may set this; the bodies of large records are not read */
+    bool jumped;        /* set when regions are skipped; the caller may clear it */
     uint64_t bytes_traversed; /* bytes advanced since block_iter_open() */
     uint64_t opened;          /* offset of the last block passed to block_open(), or 0 */
     bool opened_intact;
@@ -46,7 +47,7 @@ struct block_iter {
 struct block_iter_item {
     struct block_header header;
     const uint8_t *body; /* decrypted, but still packed; valid until the next call */
-    bool intact;         /* the body matches its hash or tag */
+    bool intact;         /* the body matches its hash or tag; false if it was skipped */
 };
 
 void block_iter_init(struct block_iter *iter, struct store_state *shared);

@@ -4,7 +4,8 @@
  * location and grouped into fetches. A fetch is one aligned disk read that covers the blocks of one
  * or more reads (block_fetch.c). Blocks of small records are decompressed into the cache. A large
  * record stays in the buffer that it was read into. That buffer is called a page, and is reference
- * counted. A full cache also keeps the single records that gets have read (block_cache.h).
+ * counted. A full cache also keeps the single records that gets have read (block_cache.h). A read
+ * that needs no value fetches only the key part of a large record's block (block.h).
  *
  * The fetches and their buffers are allocated at startup. If the memory limit leaves nothing for a
  * page or a cache block, one fetch at a time uses a reserved page. Reads therefore continue,
@@ -101,7 +102,8 @@ bool read_cached(struct reader *reader, struct store_read *read);
 /* Offers the result of a read from the disk to the cache, as a single record. */
 void read_offer_record(struct reader *reader, const struct store_read *read);
 /* These functions fill in the read's result from a decompressed block or from a stored large
- * record. The caller must keep those bytes pinned in memory. */
+ * record, or from its key part if the read has `key_only`. The caller must keep those
+ * bytes pinned in memory. */
 void read_resolve_packed(struct reader *reader, struct store_read *read,
                          const struct block_lookup *lookup);
 void read_resolve_large(struct reader *reader, struct store_read *read, const uint8_t *raw,

@@ -18,6 +18,8 @@ enum {
     FORWARD_MIN = BLOCK_RAW_MAX / 2,    /* smaller blocks are repacked with others */
     UNOPENED_BLOCK_COST = 4,            /* cost of a block that is not decompressed, in records */
     OVERHANG_BYTES = 2 * BLOCK_RAW_MAX, /* covers the block that crosses the end of a page */
+    JUMP_MIN = 64 << 10,                /* a shorter value costs less than a separate read */
+    AHEAD_MIN = 8 << 10,                /* covers a commit's padding and the next headers */
     STAGED_MAX = 2 * BLOCK_RAW_MAX,
     PACKED_MAX = LZ4_COMPRESSBOUND(BLOCK_RAW_MAX),
     BUFFER_BYTES = BLOCK_RAW_MAX + STAGED_MAX + PACKED_MAX
@@ -26,8 +28,9 @@ static const uint64_t IDLE_NS = SECOND_NS;
 
 void stream_init(struct stream *stream, struct store_state *shared)
 {
-    *stream = (struct stream){.shared = shared};
+    *stream = (struct stream){.shared = shared, .dense_bytes = READ_WINDOW_BYTES};
     block_iter_init(&stream->block_iter, shared);
+    stream->block_iter.skips_large = true;
 }
 
 void stream_fini(struct stream *stream)
@@ -280,9 +283,9 @@ static bool process_block(struct stream *stream, const struct block_iter_item *b
     uint32_t before = stream->staged_bytes;
     *ret_cost = UNOPENED_BLOCK_COST;
 
-    /* A stream omits corrupt blocks and large records. The client finds the latter with a
-     * listing. */
-    if (!block->intact || header->raw_len > BLOCK_RAW_MAX)
+    /* A stream omits corrupt blocks, and the large records that the iterator has skipped. The
+     * client finds the latter with a listing. */
+    if (!block->intact)
         return false;
 
     /* The wire carries only LZ4 blocks, so a block with another codec is always repacked. */
@@ -344,9 +347,11 @@ static enum store_stream_result next_block(struct stream *stream, uint32_t *reco
     struct block_iter_item block;
     uint64_t budget = UINT64_MAX, before = stream->block_iter.bytes_traversed;
     /* Read only to the end of the page. Anything further would be read twice if the client pauses,
-     * or if another stream has the next turn. */
+     * or if another stream has the next turn. A large value is often followed by another, so the
+     * reads are short after one, and then grow again. */
+    uint64_t ahead_bytes = kho_min(AHEAD_MIN + stream->dense_bytes, READ_WINDOW_BYTES);
     stream->block_iter.read_window.ahead_bytes =
-        kho_min(stream->limit - stream->scanned_bytes + OVERHANG_BYTES, READ_WINDOW_BYTES);
+        kho_min(stream->limit - stream->scanned_bytes + OVERHANG_BYTES, ahead_bytes);
     enum block_iter_status found = block_iter_peek(&stream->block_iter, &budget, &block);
     bool forward_as_stored = false;
 
@@ -374,7 +379,10 @@ static enum store_stream_result next_block(struct stream *stream, uint32_t *reco
         stream->shared->scanned_records += stream->collection != 0 ? block.header.records : 0;
     }
 
-    stream->scanned_bytes += stream->block_iter.bytes_traversed - before;
+    uint64_t traversed = stream->block_iter.bytes_traversed - before;
+    bool jumps = found == BLOCK_ITER_FOUND && block.header.raw_len >= JUMP_MIN;
+    stream->dense_bytes = jumps ? 0 : stream->dense_bytes + traversed;
+    stream->scanned_bytes += traversed;
     stream->position.offset = stream->block_iter.position;
     if (found == BLOCK_ITER_END)
         segment_leave(stream);

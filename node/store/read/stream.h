@@ -9,7 +9,7 @@
  *
  * A stream omits the following records without an error, and the client must list and read them
  * individually:
- * - records too large to share a block
+ * - records too large to share a block, whose values the stream mostly does not read
  * - values compressed by their writer (a scan may receive some)
  * - records that do not compress or cannot be read
  * - records that became durable after the stream began, which a backfill must not take for
@@ -42,6 +42,7 @@ struct stream {
     uint32_t collection; /* the only wanted collection; 0 for all */
     bool all_partitions; /* all partitions are wanted */
     uint64_t limit, scanned_bytes;
+    uint64_t dense_bytes; /* how far the stream has come since it last jumped over a large value */
     struct wire_stream_position position;
     bool open; /* the iterator is open on the segment `position.segment` */
     /* The iterator is known to be at a real block. An offset from a client, or the start of a

@@ -210,6 +210,10 @@ static int load_manifest(struct recovery *recovery)
                                "reinitialise the data directory with 'kho-node init', then run "
                                "'kho node readmit' and 'kho repair'");
 
+    /* An earlier release would take new kinds of blocks for damage. It refuses the new manifest,
+     * which is durable before the shard writes any block. */
+    shared->manifest_dirty |= m->old_format;
+
     if (!kho_id_equal(&m->identity.incarnation, &options->incarnation))
         return fail_start(recovery, "the file 'manifest' belongs to another data directory",
                           KHO_EINCARNATION, FILES_REMEDY);

@@ -36,6 +36,13 @@ enum fetch_part : uint8_t {
     FETCH_EXACT   /* only this block, with the length from its header */
 };
 
+/* The `needs_value` of a read that wants only the record's header, key and lineage. */
+static inline bool store_needs_no_value(const struct record *record)
+{
+    (void)record;
+    return false;
+}
+
 /* One read. The caller zeroes the struct and fills in the fields from `collection` to `owner`. The
  * struct and `key` must stay valid until the read is done. If key_len is 0, the record is read by
  * fingerprint and `key` is not used. */
@@ -46,11 +53,14 @@ struct store_read {
     const uint8_t *key;
     uint16_t key_len;
     bool sequential; /* part of a full scan, so the record is unlikely to be read again soon */
-    void *owner;     /* identifies the caller; store_next_done() returns it unchanged */
+    /* NULL reads the whole record. Otherwise the key of a large record is read first, and its value
+     * only if this returns true for the record without the value. */
+    bool (*needs_value)(const struct record *record);
+    void *owner; /* identifies the caller; store_next_done() returns it unchanged */
 
     /* The result. `status` is one of:
      * - 0: `state` is ABSENT, PRESENT or TOMBSTONE. For the last two, `record` is set, and its key
-     *   and value stay valid until store_read_end().
+     *   and value stay valid until store_read_end(). A value that is not needed may be NULL.
      * - KHO_EUNKNOWN: the partition has a damage marker, or the value is damaged. In the second
      *   case, `state` is VALUE_UNKNOWN and record.version is set.
      * - KHO_EDAMAGED (this read found the damage), KHO_ECOLLISION or -EIO. */
@@ -67,7 +77,8 @@ struct store_read {
     struct queue link;
     void *pin;
     uint64_t location;
-    uint32_t bytes; /* upper bound on the stored length of the block */
+    uint32_t bytes; /* how much of the block to read: its key part, or a bound on its length */
+    bool key_only;  /* a large block's key part is being read, and may complete the read */
     bool paged;     /* true if `pin` is a struct page (reader.h), false if it is a cached block */
     enum fetch_part part; /* which part of the block is read */
 };

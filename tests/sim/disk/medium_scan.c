@@ -25,12 +25,15 @@ enum {
     B_STORED = 76,
     B_RECORDS = 80,
     B_CODEC = 84,
+    B_SPLIT = 85,
     B_BODY_HASH = 96,
+    B_KEY_CHECK = 112,
     B_NONCE_PREFIX = 144,
     B_TAG = 152,
     B_CHECKSUM = 176,
     B_HEADER = 192,
     B_ALIGN = 64,
+    B_KEY_PART = 1096,
     FIRST_BLOCK = 4096, /* follows the segment header */
 
     R_KEY_LEN = 4,
@@ -202,17 +205,25 @@ static void body_scan(struct medium_scan *scan, const uint8_t *header, const uin
         note_inconsistency(scan, "a block's record count differs from its header", segment, offset);
 }
 
-/* Decrypts a block's body in place. Returns false if its tag does not match. */
+/* Decrypts a block's body in place. Returns false if a tag does not match. */
 static bool block_decrypt(uint8_t *header, const struct cipher_key *key)
 {
+    uint32_t key_part = header[B_SPLIT] != 0 ? B_KEY_PART : 0;
     struct cipher_text text = {.key = key,
                                .associated = {header, B_BODY_HASH},
-                               .from = header + B_HEADER,
-                               .to = header + B_HEADER,
-                               .len = kho_load32(header + B_STORED)};
+                               .from = header + B_HEADER + key_part,
+                               .to = header + B_HEADER + key_part,
+                               .len = kho_load32(header + B_STORED) - key_part};
     memcpy(text.nonce, header + B_NONCE_PREFIX, 8);
     memcpy(text.nonce + 8, header + B_OFFSET, 4);
-    return fake_decrypt(NULL, &text, header + B_TAG) == 0;
+    bool intact = fake_decrypt(NULL, &text, header + B_TAG) == 0;
+    if (!intact || key_part == 0)
+        return intact;
+
+    text.from = text.to = header + B_HEADER;
+    text.len = key_part;
+    text.nonce[8]++;
+    return fake_decrypt(NULL, &text, header + B_KEY_CHECK) == 0;
 }
 
 /* Decompresses a zstd block, and restores the content hashes that it has masked. */

@@ -88,14 +88,20 @@ class Decoder:
 
     def _block(self, content, at):
         """Returns the records of a block, or None if it is still being written."""
-        shard, segment, offset, size, stored, codec = struct.unpack_from("<48xI4xQQII4xB", content, at)
+        shard, segment, offset, size, stored, codec, split = struct.unpack_from("<48xI4xQQII4xBB", content, at)
         if (shard, segment) not in self.data_keys:
             self.read_manifest(shard)
         if (shard, segment) not in self.data_keys:
             raise KeyError(segment)
-        body = _decrypt(self.data_keys[shard, segment],
-                        content[at + 144:at + 152] + struct.pack("<I", offset), content[at:at + 96],
-                        content[at + 152:at + 168], content[at + 192:at + 192 + stored])
+
+        def part(nonce_offset, tag_at, start, end):
+            return _decrypt(self.data_keys[shard, segment],
+                            content[at + 144:at + 152] + struct.pack("<I", nonce_offset), content[at:at + 96],
+                            content[at + tag_at:at + tag_at + 16], content[at + 192 + start:at + 192 + end])
+
+        parts = [part(offset + 1, 112, 0, 1096), part(offset, 152, 1096, stored)] if split else [
+            part(offset, 152, 0, stored)]
+        body = None if None in parts else b"".join(parts)
         if not body or not codec:
             return body
         return _decompress_zstd(body, size) if codec == 2 else _decompress(body, size)

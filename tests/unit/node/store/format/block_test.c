@@ -158,7 +158,8 @@ static void hostile(void **state)
     static const struct {
         uint32_t at, value;
     } bad[] = {{72, 0}, {72, 48},   {72, BLOCK_BODY_MAX + 1}, {76, 0}, {76, 20 << 10}, {80, 0},
-               {84, 3}, {64, 4289}, {72, 17 << 10},           {88, 1}, {112, 1},       {168, 1}};
+               {84, 3}, {64, 4289}, {72, 17 << 10},           {88, 1}, {112, 1},       {168, 1},
+               {85, 1}};
     static uint8_t block[BLOCK_HEADER + BLOCK_RAW_MAX], copy[BLOCK_HEADER];
     struct block_header header;
     (void)state;

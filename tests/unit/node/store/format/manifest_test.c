@@ -137,7 +137,7 @@ static void promise_mark_and_format(void **state)
     for (unsigned format = 0; format <= MANIFEST_FORMAT + 1; format++) {
         kho_store16(encoded.bytes + 4, (uint16_t)format);
         reseal(&encoded);
-        assert_int_equal(decode(&encoded), format == 10 || format == 11 ? 0 : KHO_EVERSION);
+        assert_int_equal(decode(&encoded), format >= 10 && format <= 12 ? 0 : KHO_EVERSION);
     }
     encoded.length = 192;
     kho_store64(encoded.bytes + 8, encoded.length);

@@ -95,6 +95,82 @@ static void every_byte_of_a_block_is_authenticated(void **state)
     }
 }
 
+enum { LARGE = BLOCK_RAW_MAX + 1, KEY_PART_END = BLOCK_HEADER + 1096 };
+
+static void split_block_make(const struct identity *identity, uint8_t block[BLOCK_HEADER + LARGE])
+{
+    const struct block_header header = {
+        .segment = 3, .offset = OFFSET, .raw_len = LARGE, .stored_len = LARGE, .records = 1};
+    memset(block + BLOCK_HEADER, 'v', LARGE);
+    block_seal(header, identity, block);
+}
+
+/* Decrypts both parts by hand. Their nonces differ. */
+static void split_block_has_the_documented_format(void **state)
+{
+    static uint8_t block[BLOCK_HEADER + LARGE], body[LARGE], expected[LARGE];
+    struct cipher *cipher = g_identity.encryption.cipher;
+    struct cipher_text text = {.key = &g_identity.encryption.key,
+                               .nonce = {1, 2, 3, 4, 5, 6, 7, 8, 1, OFFSET >> 8, 0, 0},
+                               .associated = {block, 96},
+                               .from = block + BLOCK_HEADER,
+                               .to = body,
+                               .len = 1096};
+    (void)state;
+    split_block_make(&g_identity, block);
+    assert_int_equal(block[85], 1);
+    assert_int_equal(cipher->decrypt(cipher, &text, block + 112), 0);
+
+    text.nonce[8] = 0;
+    text.from += 1096;
+    text.to += 1096;
+    text.len = LARGE - 1096;
+    assert_int_equal(cipher->decrypt(cipher, &text, block + 152), 0);
+    memset(expected, 'v', LARGE);
+    assert_memory_equal(body, expected, LARGE);
+}
+
+/* A read of the key checks all that it uses, and a read of the whole block checks everything. */
+static void every_byte_of_a_split_block_is_authenticated(void **state)
+{
+    static uint8_t block[BLOCK_HEADER + LARGE], copy[sizeof block];
+    (void)state;
+    for (size_t at = 0; at < sizeof block; at += at <= KEY_PART_END ? 1 : 101) {
+        struct block_header header;
+        split_block_make(&g_identity, block);
+        block[at] ^= at == 85 ? 1 : 4;
+        checksums_fix(block, BLOCK_HASH, LARGE);
+        memcpy(copy, block, sizeof block);
+
+        bool valid =
+            block_header_decode(block, &g_identity, &header) == 0 && header.stored_len <= LARGE;
+        bool is_of_value = at >= KEY_PART_END || (at >= 152 && at < 168);
+        assert_int_equal(valid && block_open(&header, &g_identity, block),
+                         is_checksum(at, BLOCK_HASH));
+        assert_int_equal(valid && header.split && block_open_key(&header, &g_identity, copy),
+                         is_checksum(at, BLOCK_HASH) || is_of_value);
+    }
+}
+
+/* After a crash, the same place may be written again with the same lengths. The key of one write
+ * does not open together with the value of the other. */
+static void parts_of_two_writes_do_not_mix(void **state)
+{
+    static uint8_t first[BLOCK_HEADER + LARGE], second[sizeof first];
+    struct identity restarted = g_identity;
+    struct block_header header;
+    (void)state;
+    restarted.encryption.nonce_prefix++;
+    split_block_make(&g_identity, first);
+    split_block_make(&restarted, second);
+
+    memcpy(second + 112, first + 112, CIPHER_TAG_SIZE);
+    memcpy(second + BLOCK_HEADER, first + BLOCK_HEADER, 1096);
+    checksums_fix(second, BLOCK_HASH, LARGE);
+    assert_int_equal(block_header_decode(second, &g_identity, &header), 0);
+    assert_false(block_open(&header, &g_identity, second));
+}
+
 static void every_byte_of_a_commit_header_is_authenticated(void **state)
 {
     (void)state;
@@ -202,6 +278,9 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(block_has_the_documented_format),
         cmocka_unit_test(every_byte_of_a_block_is_authenticated),
+        cmocka_unit_test(split_block_has_the_documented_format),
+        cmocka_unit_test(every_byte_of_a_split_block_is_authenticated),
+        cmocka_unit_test(parts_of_two_writes_do_not_mix),
         cmocka_unit_test(every_byte_of_a_commit_header_is_authenticated),
         cmocka_unit_test(every_byte_of_a_footer_is_authenticated),
         cmocka_unit_test(every_byte_of_a_manifest_is_authenticated),

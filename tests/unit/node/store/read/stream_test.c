@@ -410,6 +410,24 @@ static void other_collections_are_not_read(void **state)
     }
 }
 
+/* A stream omits large records, so it does not read their values. */
+static void large_values_are_not_read(void **state)
+{
+    enum { LARGE = 200000, EVERY = 10 };
+    struct rig *rig = *state;
+    rig_ready(rig);
+    for (uint32_t i = 0; i < KEYS; i++) {
+        struct rig_key key = rig_key(2, i), large = rig_key(2, KEYS + i);
+        assert_int_equal(rig_put(rig, &key, T0 + 1, i, 200, false, NULL), 0);
+        if (i % EVERY == 0) {
+            assert_int_equal(rig_put(rig, &large, T0 + 1, i, LARGE, false, NULL), 0);
+            rig_run(rig);
+        }
+    }
+    rig_run(rig);
+    assert_in_range(scan_cost(rig), 1, KEYS / EVERY * LARGE / 8);
+}
+
 static uint32_t read_count;
 
 static bool count_reads(const struct op *op)
@@ -484,6 +502,7 @@ int main(void)
         ENCRYPTED_TEST(as_stored),
         ENCRYPTED_TEST(arbitrary_position),
         STREAM_TEST(other_collections_are_not_read),
+        STREAM_TEST(large_values_are_not_read),
         STREAM_TEST(one_read_per_range),
         STREAM_TEST(pauses_repeat_few_reads),
     };
