@@ -10,6 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <openssl/decoder.h>
 #include <openssl/pem.h>
 
 #include <internal/security/certificate.h>
@@ -182,13 +183,34 @@ static int decrypt_key(const char *path, EVP_PKEY **ret_key, char *ret_error)
     return refusal != NULL ? pem_error(ret_error, status, path, "%s", refusal) : 0;
 }
 
+/* Returns the key if `contents` begins with one in the form that kho issues, and otherwise NULL. It
+ * consumes nothing. OpenSSL 3.0 takes twice as long if it must find out the form by itself. */
+static EVP_PKEY *parse_issued_key(BIO *contents)
+{
+    char *text = NULL;
+    size_t len = (size_t)BIO_get_mem_data(contents, &text);
+    const uint8_t *bytes = (const uint8_t *)text;
+    EVP_PKEY *key = NULL;
+
+    ERR_set_mark();
+    OSSL_DECODER_CTX *decoder = OSSL_DECODER_CTX_new_for_pkey(
+        &key, "PEM", "PrivateKeyInfo", "ED25519", OSSL_KEYMGMT_SELECT_PRIVATE_KEY, NULL, NULL);
+    if (decoder != NULL && len > 0)
+        (void)OSSL_DECODER_from_data(decoder, &bytes, &len);
+    OSSL_DECODER_CTX_free(decoder);
+    ERR_pop_to_mark();
+    return key;
+}
+
 int pem_read_key(const char *path, EVP_PKEY **ret_key, char ret_error[PEM_ERROR_SIZE])
 {
     BIO *contents = NULL;
     int status = read_file(path, true, &contents, ret_error);
     if (status != 0)
         return status;
-    EVP_PKEY *key = PEM_read_bio_PrivateKey(contents, NULL, no_passphrase, NULL);
+    EVP_PKEY *key = parse_issued_key(contents);
+    if (key == NULL)
+        key = PEM_read_bio_PrivateKey(contents, NULL, no_passphrase, NULL);
     BIO_free(contents);
     if (key == NULL)
         return decrypt_key(path, ret_key, ret_error);
