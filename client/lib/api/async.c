@@ -14,10 +14,12 @@
 
 #include <internal/api/label.h>
 #include <internal/api/lane_list.h>
+#include <internal/api/seeds.h>
 
 #include "client/lib/api/options.h"
 #include "client/lib/io/etcd_http.h"
 #include "client/lib/io/tls_filter.h"
+#include "client/lib/rpc/routing.h"
 
 enum { CALLBACKS_KEPT = 1024 };
 
@@ -432,6 +434,11 @@ int kho_open(struct uv_loop_s *loop, const struct kho_options *options, kho_done
     struct client_options resolved;
     int error = loop == NULL || ret_client == NULL ? -EINVAL : options_resolve(options, &resolved);
     return error != 0 ? error : async_open(loop, &resolved, opened, arg, ret_client);
+}
+
+void kho_stagger_seeds(struct kho *client)
+{
+    routing_stagger_seeds(client->core, os_now());
 }
 
 void kho_close(struct kho *client, kho_done_cb closed, void *arg)

@@ -40,6 +40,12 @@ void routing_update_machine(const struct client *client, struct map_node *node);
 /* Parses the seed addresses of options.cluster and starts to look for the map. Returns 0, -EINVAL
  * or -ENOMEM. */
 int routing_open(struct client *client, const char *seeds, struct kho_now now);
+/* Lets a client that has not connected yet begin with one random seed. The others follow if that
+ * one fails or is slow, or a moment after the first map. A short command has ended by then. */
+void routing_stagger_seeds(struct client *client, struct kho_now now);
+/* Returns the session that may inherit the connection of this seed (session_may_inherit()), and
+ * creates it if necessary. Returns NULL if there is none. */
+struct session *routing_heir(struct client *client, const struct session *seed, struct kho_now now);
 /* Returns true if session_unusable() is true for all seeds that are being queried. */
 bool routing_seeds_unusable(const struct client *client);
 /* If no seed is usable, returns the certificate or signature error of one seed. Else returns 0. */

@@ -3,7 +3,8 @@
  *
  * A session goes from BACKOFF, which has no delay the first time, through CONNECTING and HELLO to
  * UP. receive.c then handles the responses, and send.c fills the sends. Only this file changes
- * `state` and `renewal`. trust.c and reachability.c return the verdicts on which it acts.
+ * `state` and `renewal`. trust.c and reachability.c return the verdicts on which it acts. A session
+ * that inherits the connection of a seed skips CONNECTING, but checks its peer like any other.
  *
  * A failure of a connection goes through session_break(): a close by the peer, a timeout, malformed
  * bytes or lack of memory. Requests in flight end or are queued again, queued work stays queued,
@@ -289,6 +290,39 @@ static void session_give_up(struct session *session)
     session->unreachable = true;
 }
 
+bool session_is_new(const struct session *session)
+{
+    return session->state == SESSION_BACKOFF && session->connect_attempts == 0 &&
+           !session->hello_known && session->epoch == 0;
+}
+
+bool session_may_inherit(const struct client *client, const struct session *session,
+                         const struct session *seed)
+{
+    /* An insecure node gives a seed's connection one of the few slots that it keeps for admins.
+     * Without TLS, another connection costs little anyway. */
+    if (client->crypto == NULL || !session_is_new(session) || session->endpoint == NULL)
+        return false;
+    return !session->endpoint->seed && session->shard == 0 &&
+           session->endpoint->port == seed->endpoint->port &&
+           strcmp(session->host, seed->host) == 0;
+}
+
+/* Lets the sessions connect that have waited for this seed's map, or for its connection. */
+static void session_end_waits_for(struct client *client, const struct session *seed,
+                                  struct kho_now now)
+{
+    QUEUE_FOREACH (link, &client->sessions) {
+        struct session *session = KHO_CONTAINER_OF(link, struct session, link);
+        bool has_waited = client_has_map(client) ? session_may_inherit(client, session, seed)
+                                                 : session_is_new(session);
+        if (has_waited && session->retry_ns > now.mono_ns) {
+            session->retry_ns = now.mono_ns;
+            activity_note(client, session);
+        }
+    }
+}
+
 void session_break(struct client *client, struct session *session, int error, struct kho_now now)
 {
     if (session->state == SESSION_BACKOFF || session->state == SESSION_CLOSING)
@@ -320,6 +354,8 @@ void session_break(struct client *client, struct session *session, int error, st
     /* A call that times out without a map reports this error as its cause. */
     if (seed && error != 0 && !client_has_map(client))
         client->map_error = error;
+    if (seed)
+        session_end_waits_for(client, session, now);
 
     session->incarnation_mismatch = false;
     session->hello_behind = false;
@@ -346,11 +382,37 @@ static void session_closed(struct client *client, struct session *session, struc
         session->retry_ns = now.mono_ns;
 }
 
+void session_inherit(struct client *client, struct session *session, struct session *seed,
+                     struct kho_now now)
+{
+    KHO_ASSERT(session_may_inherit(client, session, seed) && seed->state == SESSION_UP);
+    KHO_ASSERT(seed->driver_ops == 0 && seed->inflight_count == 0 && seed->partial_input == NULL);
+
+    session->conn = seed->conn;
+    session->crypto_serial = seed->crypto_serial;
+    session->request_serial = seed->request_serial;
+    session->connect_op.peer = seed->connect_op.peer;
+    session->connect_op.attempt_ns = seed->connect_op.attempt_ns;
+    session->connect_op.loopback = seed->connect_op.loopback;
+    session->last_received_ns = now.mono_ns;
+    client->conns[session->conn] = session;
+    session_state_set(client, session, SESSION_HELLO, now);
+
+    seed->conn = -1;
+    session_give_up(seed);
+    session_backoff(client, seed, now);
+
+    /* A seed may be any node, whereas this session needs the one that the map names. */
+    int error = trust_connected(client, session, now);
+    if (error != 0)
+        session_break(client, session, error, now);
+}
+
 static void session_hello_send(struct client *client, struct session *session, struct kho_now now)
 {
     struct wire_hello_client hello = {WIRE_HELLO_CLIENT_OWN, .shard = session->shard};
-    /* A connection to a seed is flagged as an admin connection. It is brief, and an admin tool
-     * needs one to get the map before it can make any call. */
+    /* A connection to a seed is flagged as an admin connection. Where that flag counts, it is
+     * brief, and an admin tool needs one to get the map before it can make any call. */
     bool admin = session->endpoint->seed || session_serves_admin(client);
     hello.flags = KHO_CLIENT_NOTICES | KHO_CLIENT_SHORT_CHECKSUMS | (admin ? KHO_CLIENT_ADMIN : 0) |
                   (client->is_tool ? KHO_CLIENT_TOOL : 0);
@@ -483,10 +545,8 @@ static bool session_up(struct client *client, struct session *session, struct kh
     session->map_hash = session->hello.map_hash;
 
     /* A seed or a peer with another incarnation is only a source of maps. */
-    if (session->endpoint->seed && client_has_map(client) && session->epoch <= client->map.epoch) {
-        session_break(client, session, 0, now); /* the seed has no newer map */
-        return false;
-    }
+    if (session->endpoint->seed && client_has_map(client) && session->epoch <= client->map.epoch)
+        return false; /* the seed has no newer map */
     if (session->endpoint->seed || session->incarnation_mismatch) {
         session_fetch_map(client, session, now);
         return false;

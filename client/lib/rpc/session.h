@@ -47,8 +47,21 @@ void session_break(struct client *client, struct session *session, int error, st
 
 /* --- For this directory and client.c ---------------------------------------------------------- */
 
+/* Creates a session, which connects at the next tick. Until then, its creator may raise `retry_ns`
+ * to let it wait for a seed. The failure of that seed ends the wait. */
 struct session *session_create(struct client *client, struct endpoint *endpoint, uint32_t shard,
                                struct kho_now now);
+/* Returns true if the session has never tried to connect, and knows nothing of its shard. */
+bool session_is_new(const struct session *session);
+/* Returns true if the session of a seed leads to the same shard as `session`, and if its connection
+ * could serve that session. */
+bool session_may_inherit(const struct client *client, const struct session *session,
+                         const struct session *seed);
+/* Moves the idle connection of a seed to a session that may inherit it. That session then awaits
+ * the node's HELLO, which the caller repeats to it, unless it has refused the node's certificate.
+ * The seed behaves as after a close. */
+void session_inherit(struct client *client, struct session *session, struct session *seed,
+                     struct kho_now now);
 /* Closes the connection permanently, and detaches the session from its endpoint. Its requests end
  * with KHO_EUNAVAILABLE. No read or write of a key may be queued on it. session_free_retired()
  * frees it when its I/O has ended. */

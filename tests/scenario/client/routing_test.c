@@ -1,5 +1,9 @@
-/* routing_test.c: which map a client uses if the nodes have different ones. */
+/* routing_test.c: which seeds a client asks, and which map it uses if the nodes have different
+ * ones.
+ */
 #include "tests/scenario/client/client_story.h"
+
+#include "client/lib/rpc/routing.h"
 
 #define expect_epoch(sim_client, epoch)                                                            \
     assert_int_equal(story_counter(sim_client, "map.epoch"), epoch)
@@ -101,6 +105,74 @@ static void test_collection_created_after_a_miss(void **state)
     }
 }
 
+static unsigned connections(void)
+{
+    return traffic[0].connections + traffic[1].connections + traffic[2].connections;
+}
+
+static void restart_staggered(void)
+{
+    story_restart_client(s);
+    routing_stagger_seeds(s->client->client, sim_client_now(s->client));
+}
+
+/* A seed's connection goes on to serve its node, also if the first call has had to wait for it. */
+static void test_seed_serves_its_node(void **state)
+{
+    (void)state;
+    for (uint64_t delay_ms = 0; delay_ms <= 5; delay_ms += 5) {
+        begin();
+        delay(N1 | N2, delay_ms);
+        story_restart_client(s);
+        expect(CLIENT_PUT, 0);
+        story_run_ms(s, 5000);
+        expect(CLIENT_GET, 0);
+        FOR_NODES (node, ALL_NODES)
+            assert_int_equal(traffic[node].connections, 1);
+        story_end(s);
+    }
+}
+
+/* A short command's call ends before the other seeds are asked. They are asked later, so that a
+ * newer map still arrives. */
+static void test_staggered_seeds(void **state)
+{
+    (void)state;
+    begin();
+    restart_staggered();
+    story_run_ms(s, 50);
+    assert_int_equal(connections(), 1);
+    expect(CLIENT_PUT, 0);
+    assert_int_equal(connections(), NODES);
+
+    push_map(N2, 3);
+    for (int i = 0; i < 8; i++) {
+        restart_staggered();
+        story_run_ms(s, 150);
+        const struct client *client = s->client->client;
+        assert_int_equal(kho_max(client->map.epoch, client->newer_map.epoch), 3);
+    }
+    story_end(s);
+}
+
+/* A first seed that is down costs no time, and one that hangs costs 100 ms. */
+static void test_staggered_seed_fails(void **state)
+{
+    (void)state;
+    for (int hangs = 0; hangs < 2; hangs++) {
+        uint64_t longest_ms = 0;
+        begin();
+        (hangs ? mute : kill_nodes)(N0);
+        for (int i = 0; i < 12; i++) {
+            restart_staggered();
+            longest_ms = kho_max(longest_ms, expect(CLIENT_GET, 0).took_ms);
+        }
+        assert_in_range(longest_ms, hangs ? 100 : 0, hangs ? 120 : 20);
+        heal();
+        story_end(s);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -108,6 +180,9 @@ int main(void)
         cmocka_unit_test(test_map_too_early),
         cmocka_unit_test(test_young_collection),
         cmocka_unit_test(test_collection_created_after_a_miss),
+        cmocka_unit_test(test_seed_serves_its_node),
+        cmocka_unit_test(test_staggered_seeds),
+        cmocka_unit_test(test_staggered_seed_fails),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
