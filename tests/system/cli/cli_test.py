@@ -65,9 +65,12 @@ def largest_value(cluster):
     (("status", "--etcd", "ftp://foo", "--cluster", "127.0.0.1:1"), "http://HOST:PORT"),
     (("import", "c", "x.bin"), "--format"),
     (("import", "c", "-", "--format", "xml"), "one of deb822"),
-    (("get", "c"), "too few arguments: kho get COLLECTION KEY [FILE]"),
-    (("get", "c", "k", "f", "x"), "too many arguments: kho get COLLECTION KEY [FILE]"),
-    (("del", "c"), "too few arguments: kho del COLLECTION KEY..."),
+    (("get", "c"), "too few arguments: kho get needs a KEY"),
+    (("get", "c", "k", "f", "x"), "too many arguments: kho get COLLECTION [KEY [FILE]]"),
+    (("get", "c", "--keys-from", "f"), "add --json to --keys-from"),
+    (("get", "c", "k", "--keys-from", "f"), "give neither a KEY nor a FILE"),
+    (("del", "c", "--keys-from", "/dev/null"), "/dev/null has no keys"),
+    (("del", "c"), "too few arguments: kho del needs a KEY"),
     (("status", "x"), "too many arguments: kho status"),
     (("audit", "collect"), "too few arguments: kho audit collect DIR"),
     (("node", "set-address", "a", "b", "c"), "too many arguments: kho node set-address"),
@@ -206,6 +209,28 @@ def test_keys_of_any_bytes_are_printed_so_that_they_can_be_read_back(cluster, ra
     assert printed in keys, "%s is listed as %s: %s" % (raw, printed, keys)
     assert run(KHO, "--dir", cluster.dir, "get", "notes", os.fsdecode(raw)).out == b"odd", \
         "the raw key %s" % raw
+
+
+@pytest.mark.quick
+def test_get_stat_and_del_take_many_keys_from_a_file(cluster):
+    appended = cluster.kho("append", "notes", "last").out.decode().strip()
+    cluster.kho("put", "notes", "many-70", "value")
+    keys = ["many-%d" % number for number in range(150)] + [appended]
+    lines = "\n".join(keys).encode()
+
+    def results(verb, expect):
+        result = cluster.kho(verb, "notes", "--keys-from", "-", "--json", stdin=lines, expect=expect)
+        found = [json.loads(line) for line in result.out.splitlines()]
+        assert [record["key"] for record in found] == keys, "one line per key, in their order"
+        return {record["key"]: record for record in found if record["code"] == "OK"}
+
+    assert {key: record["value"] for key, record in results("get", 1).items()} == \
+        {"many-70": "value", appended: "last"}
+    assert [record["length"] for record in results("stat", 1).values()] == [5, 4]
+    assert len(results("del", 0)) == len(keys) and not results("get", 1)
+
+    result = cluster.kho("get", "absent", "--keys-from", "-", "--json", "--literal", stdin=lines, expect=7)
+    assert b"the last 87 keys were not tried" in result.err, result
 
 
 @pytest.mark.quick

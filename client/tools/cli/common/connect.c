@@ -127,7 +127,7 @@ static void note_limit(const struct args *args, struct kho *client)
     }
 }
 
-struct connection *connection_open(const struct args *args, int *ret_exit)
+static struct connection *open_target(const struct args *args, bool is_brief, int *ret_exit)
 {
     struct connection *connection = NULL;
     struct target target;
@@ -137,12 +137,24 @@ struct connection *connection_open(const struct args *args, int *ret_exit)
         report_failure(&error);
         return NULL;
     }
+
+    target.is_brief = is_brief;
     if (connection_create(&target, &connection, &error) != 0)
         *ret_exit = report_failure(&error);
     else
         note_limit(args, connection->client);
     target_fini(&target);
     return connection;
+}
+
+struct connection *connection_open(const struct args *args, int *ret_exit)
+{
+    return open_target(args, false, ret_exit);
+}
+
+struct connection *connection_open_brief(const struct args *args, int *ret_exit)
+{
+    return open_target(args, true, ret_exit);
 }
 
 struct connection *connection_open_admin(const struct args *args, int *ret_exit)

@@ -12,6 +12,9 @@ void connect_init(void);
 /* Opens the cluster that the arguments name and waits for its map. The caller closes the
  * connection. On failure it prints an error, sets *ret_exit to an exit code and returns NULL. */
 struct connection *connection_open(const struct args *args, int *ret_exit);
+/* Like connection_open(), for a command on a few keys. It normally connects only to one seed and to
+ * the replicas of those keys. */
+struct connection *connection_open_brief(const struct args *args, int *ret_exit);
 /* Like connection_open() followed by connection_refresh(), for a command that changes the map or
  * depends on its latest state. */
 struct connection *connection_open_admin(const struct args *args, int *ret_exit);

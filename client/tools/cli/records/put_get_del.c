@@ -45,11 +45,15 @@ struct request {
     bool text_key;             /* an argument in UUID form turned out to name a text key */
     bool generates_key;        /* an append without --key */
     uint64_t failed;           /* the number of failed writes */
+    size_t served;             /* the keys of the latest call that were found, absent or written */
     struct waited_status waited;
     int exit;
 };
 
-enum { REPORTED_MAX = 10 }; /* the number of failed writes that are reported individually */
+enum {
+    REPORTED_MAX = 10, /* the number of failed writes that are reported individually */
+    GETS_PER_CALL = 64 /* this limits the values that are in memory at once */
+};
 
 /* Prints how to retry a write in doubt. A token belongs to one write, so each of several keys needs
  * its own command. */
@@ -127,8 +131,8 @@ static void records_cb(struct kho *client, const struct kho_result *results, siz
                        void *arg)
 {
     struct request *request = arg;
-    struct small_text more;
     (void)client;
+    request->served = 0;
     for (size_t i = 0; i < count; i++) {
         /* Gets of objects do not come here, so a read of an object is a stat, which returns the
          * summary of its head. */
@@ -138,6 +142,8 @@ static void records_cb(struct kho *client, const struct kho_result *results, siz
         const struct kho_result *result = &shown;
         int code = exit_code_for_status(result->status);
         request->exit = more_serious_exit_code(request->exit, code);
+        request->served += result->status == 0 || result->status == KHO_ENOTFOUND ||
+                           result->status == KHO_ECHANGED;
         if (result->status != 0)
             explain_failure(request, result);
 
@@ -159,11 +165,6 @@ static void records_cb(struct kho *client, const struct kho_result *results, siz
             request->print(request, result);
         }
     }
-
-    if (request->failed > REPORTED_MAX)
-        report_message(
-            "%s more writes failed or are in doubt; --json reports each one with its token",
-            human_count(request->failed - REPORTED_MAX, &more));
     request->waited.done = true;
 }
 
@@ -328,22 +329,69 @@ static int check_name(const struct request *request, records_call call, const ch
                         ops_strerror(KHO_EOBJECTNAME));
 }
 
-/* Finds out what the collection holds, and checks the items accordingly. Except for an append,
- * their keys are the arguments after the collection. Returns 0, or an exit code after printing an
- * error. */
+/* Returns how the user has written a key. Except for an append, the keys end with the arguments
+ * after the collection. */
+static const char *key_as_given(const struct args *args, const struct kho_item *items, size_t count,
+                                size_t index, struct key_text *text)
+{
+    if (count == 1 && !args_given(args, "keys-from"))
+        return args->words[1];
+
+    size_t from_file = count - (args->word_count - 1);
+    return index < from_file ? key_escape(items[index].key, items[index].key_len, text)
+                             : args->words[1 + index - from_file];
+}
+
+/* Finds out what the collection holds, and checks the items accordingly. Returns 0, or an exit code
+ * after printing an error. */
 static int prepare_items(struct connection *connection, struct request *request, records_call call,
                          struct kho_item *items, size_t count)
 {
-    const char *const *arguments = &request->args->words[1];
     request->objects = connection_has_objects(connection, request->collection);
+    if (request->objects && call == kho_get && args_given(request->args, "keys-from"))
+        return report_error(OPS_EUSAGE,
+                            "%s holds objects; get them one at a time, without --keys-from",
+                            request->collection);
+
     int code = request->value != NULL && !request->objects ? input_check_size(request->value) : 0;
     for (size_t i = 0; code == 0 && i < count; i++) {
+        struct key_text text;
+        const char *given = key_as_given(request->args, items, count, i, &text);
         if (request->objects)
-            code = check_name(request, call, arguments[i], &items[i]);
+            code = check_name(request, call, given, &items[i]);
         else if (call != kho_append)
-            code = resolve_key(connection, request, arguments[i], &items[i]);
+            code = resolve_key(connection, request, given, &items[i]);
     }
     return code == 0 && call == kho_put ? confirm_empty_value(connection, request, items) : code;
+}
+
+/* Runs `call` on the items, in as many parts as necessary. If a whole part fails, it stops, because
+ * each further one could take until its deadline. */
+static void call_in_parts(struct connection *connection, struct request *request, records_call call,
+                          const struct kho_item *items, size_t count)
+{
+    const size_t part_max = call == kho_get ? GETS_PER_CALL : KHO_BATCH_MAX;
+    struct small_text number;
+    size_t done = 0;
+    do {
+        size_t part = kho_min(count - done, part_max);
+        int rc = call(connection->client, request->collection, items + done, part,
+                      connection->deadline_ms, records_cb, request, NULL);
+        rc = connection_await(connection, rc, &request->waited);
+        if (rc != 0) {
+            request->exit = report_error(rc, "%s: %s", request->collection, ops_strerror(rc));
+            return;
+        }
+        done += part;
+    } while (done < count && request->served > 0);
+
+    if (request->failed > REPORTED_MAX)
+        report_message(
+            "%s more writes failed or are in doubt; --json reports each one with its token",
+            human_count(request->failed - REPORTED_MAX, &number));
+    if (done < count)
+        report_message("the last %s keys were not tried, because all of those before them failed",
+                       human_count(count - done, &number));
 }
 
 /* Connects, runs `call` on the items and returns an exit code. */
@@ -354,7 +402,7 @@ static int send_request(struct request *request, records_call call, struct kho_i
     if (request->writes && refuse_reserved_collection(request->collection))
         return EXIT_USAGE;
 
-    struct connection *connection = connection_open(request->args, &code);
+    struct connection *connection = connection_open_brief(request->args, &code);
     if (connection == NULL ||
         (code = prepare_items(connection, request, call, items, count)) != 0) {
         connection_close(connection);
@@ -369,11 +417,7 @@ static int send_request(struct request *request, records_call call, struct kho_i
 
     for (size_t i = 0; request->objects && call == kho_stat && i < count; i++)
         items[i].value_len = KHO_VALUE_MAX; /* This makes the stat a look-up of the head. */
-    int rc = call(connection->client, request->collection, items, count, connection->deadline_ms,
-                  records_cb, request, NULL);
-    rc = connection_await(connection, rc, &request->waited);
-    if (rc != 0)
-        request->exit = report_error(rc, "%s: %s", request->collection, ops_strerror(rc));
+    call_in_parts(connection, request, call, items, count);
 
     connection_close(connection);
     return request->exit;
@@ -426,26 +470,36 @@ static bool parse_write_options(const struct args *args, struct kho_token *token
            parse_expiry(args, item);
 }
 
-/* Makes a call whose keys are all the arguments after the collection. Returns an exit code. */
+/* Prints that the command lacks a key, and returns an exit code. */
+static int report_no_keys(const struct args *args)
+{
+    const char *path = args_text(args, "keys-from");
+    if (path != NULL)
+        return report_error(OPS_EUSAGE, "--keys-from: %s has no keys, so nothing was done", path);
+    return report_error(OPS_EUSAGE, "too few arguments: kho %s needs a KEY, or --keys-from FILE",
+                        args->command->words);
+}
+
+/* Makes a call whose keys are those of --keys-from, and all the arguments after the collection.
+ * Returns an exit code. */
 static int run_for_keys(const struct args *args, records_call call,
                         void (*print)(struct request *, const struct kho_result *), bool writes)
 {
-    size_t count = args->word_count - 1;
-    if (count > KHO_BATCH_MAX)
-        return report_error(OPS_EUSAGE, "too many keys; the limit is %u", KHO_BATCH_MAX);
-
     struct named_keys keys = {.count = 0};
     struct kho_token token;
     struct kho_item common = {0};
-    int code = parse_write_options(args, &token, &common) ? 0 : EXIT_USAGE;
+    int code =
+        parse_write_options(args, &token, &common) ? named_keys_read(&keys, args, 1) : EXIT_USAGE;
+
+    const size_t count = keys.count;
+    if (code == 0 && count == 0)
+        code = report_no_keys(args);
     if (code == 0 && count > 1 && (common.token != NULL || common.condition == KHO_IF_VERSION)) {
         report_message("--%s belongs to a single write; give only one key",
                        common.token != NULL ? "token" : "if-version");
         code = EXIT_USAGE;
     }
 
-    if (code == 0)
-        code = named_keys_read(&keys, args, 1);
     for (size_t i = 0; i < keys.count; i++) {
         common.key = keys.items[i].key;
         common.key_len = keys.items[i].key_len;
@@ -456,6 +510,7 @@ static int run_for_keys(const struct args *args, records_call call,
                               .collection = args->words[0],
                               .print = print,
                               .writes = writes,
+                              .reads_values = call == kho_get,
                               .several_keys = count > 1,
                               .uuids = keys.uuids};
     if (code == 0)
@@ -548,6 +603,15 @@ static int stat_run(const struct args *args)
 
 static int get_run(const struct args *args)
 {
+    if (args_given(args, "keys-from") && args->word_count > 1)
+        return report_error(OPS_EUSAGE, "with --keys-from, give neither a KEY nor a FILE; the "
+                                        "records go to standard output");
+    if (args_given(args, "keys-from") && !args_flag(args, "json"))
+        return report_error(OPS_EUSAGE, "add --json to --keys-from, because the bare values of "
+                                        "several keys could not be told apart");
+    if (args->word_count == 1)
+        return run_for_keys(args, kho_get, NULL, false);
+
     struct named_keys keys = {.count = 0};
     const char *file =
         args->word_count > 2 && strcmp(args->words[2], "-") != 0 ? args->words[2] : NULL;
@@ -570,7 +634,8 @@ static int get_run(const struct args *args)
 
 #define ESCAPED {"escaped", NULL, "Read keys exactly as kho prints them: %XX stands for one byte."}
 #define LITERAL {"literal", NULL, "Read keys as text, even if they look like UUIDs."}
-#define TOKEN   {"token", "HEX", "Retry a write in doubt (exit code 4) with its token."}
+#define KEYS_FROM {"keys-from", "FILE", "Read keys from FILE, one per line; '-' is standard input."}
+#define TOKEN     {"token", "HEX", "Retry a write in doubt (exit code 4) with its token."}
 #define IF_VERSION {"if-version", "VERSION", "Write only if the record has this version."}
 #define IF_ABSENT  {"if-absent", NULL, "Write only if the key has no record."}
 #define EXPIRES                                                                                    \
@@ -589,8 +654,9 @@ static int get_run(const struct args *args)
     "the text or --escaped for the 16 bytes. To create a text key, add --literal. An object's "    \
     "name is always text."
 
-static const struct option_spec key_options[] = {ESCAPED, LITERAL, {NULL, NULL, NULL}};
+static const struct option_spec key_options[] = {KEYS_FROM, ESCAPED, LITERAL, {NULL, NULL, NULL}};
 static const struct option_spec get_options[] = {
+    KEYS_FROM,
     ESCAPED,
     LITERAL,
     {"yes", NULL, "Overwrite an existing FILE without asking."},
@@ -605,8 +671,8 @@ static const struct option_spec put_options[] = {
     {"yes", NULL, "Replace a record with an empty value without asking."},
     {NULL, NULL, NULL},
 };
-static const struct option_spec del_options[] = {IF_VERSION, IF_ABSENT, ESCAPED,
-                                                 LITERAL,    TOKEN,     {NULL, NULL, NULL}};
+static const struct option_spec del_options[] = {KEYS_FROM, IF_VERSION, IF_ABSENT,         ESCAPED,
+                                                 LITERAL,   TOKEN,      {NULL, NULL, NULL}};
 static const struct option_spec append_options[] = {
     EXPIRES,
     {"key", "KEY", "With --token: the key of the append that ended in doubt."},
@@ -635,20 +701,23 @@ const struct command command_put = {
 };
 const struct command command_get = {
     .words = "get",
-    .arguments = "COLLECTION KEY [FILE]",
+    .arguments = "COLLECTION [KEY [FILE]]",
     .summary = "Write a value or an object to standard output or a file.",
     .details = "The output is the exact bytes of the value. With --json, the value is in the "
                "member 'value' if it is UTF-8 text, and otherwise in 'value_hex'. FILE appears "
-               "only when it is whole.\n\n" KEY_RULE,
+               "only when it is whole.\n\n"
+               "To read many records, give --keys-from and --json. The command then prints one "
+               "line per key, in the order of the keys.\n\n" KEY_RULE,
     .examples = "kho get notes greeting\n"
                 "kho get photos cat.jpg cat.jpg\n"
+                "kho get notes --keys-from keys.txt --json\n"
                 "kho get events 3f2b8c1e-9a47-0d65-b1c0-5e7a92d4f803",
     .options = get_options,
     .run = get_run,
 };
 const struct command command_stat = {
     .words = "stat",
-    .arguments = "COLLECTION KEY...",
+    .arguments = "COLLECTION [KEY...]",
     .summary = "Show the length, version and hash of records.",
     .details = "The hash is the XXH3-128 of the value. The write time comes from the nodes' "
                "clocks. An expiry time is shown if the record has one of its own. An object has an "
@@ -659,7 +728,7 @@ const struct command command_stat = {
 };
 const struct command command_del = {
     .words = "del",
-    .arguments = "COLLECTION KEY...",
+    .arguments = "COLLECTION [KEY...]",
     .summary = "Delete records.",
     .details = "A delete writes a tombstone, which marks the key as deleted. It also succeeds if "
                "the key does not exist.\n\n" CONDITION_RULE KEY_RULE,

@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include <internal/api/seeds.h>
 #include <internal/base/base.h>
 #include <internal/base/clock.h>
 #include <kho/observe.h>
@@ -272,6 +273,8 @@ static int open_client(struct connection *connection, const struct kho_options *
         return rc;
 
     kho_on_event(connection->client, connection->target.on_event, NULL);
+    if (connection->target.is_brief)
+        kho_stagger_seeds(connection->client);
     if (program_hooks.slow != NULL && connection->deadline_ms > SLOW_MS &&
         !is_lane(&connection->target))
         uv_timer_start(&connection->timer, slow_cb, SLOW_MS, 0);

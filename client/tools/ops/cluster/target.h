@@ -31,6 +31,7 @@ struct target {
     bool needs_all_nodes; /* a slow node gets `deadline_ms` too (kho_options_need_all_nodes()) */
     bool is_service;      /* the nodes treat the client as a service, and not as a tool */
     bool lingers;         /* connection_close() waits for every replica until the writes time out */
+    bool is_brief;        /* the client makes only a few calls (kho_stagger_seeds()) */
     kho_event_cb on_event; /* receives the client's events, with NULL as its argument */
     char *owned_seeds, *owned_password; /* the strings that target_fini() frees */
 };
