@@ -61,14 +61,32 @@ static void list_cells_by_node(const struct placement *p, uint32_t *first, uint3
     first[0] = 0;
 }
 
+/* Returns a node below its target that can receive cell `k` of the row `cells`, such that the move
+ * also helps to balance the head by itself. Returns NO_INDEX if there is none. */
+static uint32_t find_receiver_in_part(const struct placement *p, const uint16_t *cells, uint32_t k)
+{
+    uint32_t receiver = NO_INDEX;
+    int64_t highest = 0;
+    if (part_deficit(p, cells[k], k) >= 0)
+        return NO_INDEX;
+    for (uint32_t n = 0; n < p->targets.node_count; n++) {
+        if (!below_target(p, n) || part_deficit(p, n, k) <= highest || !row_allows(p, cells, k, n))
+            continue;
+        receiver = n;
+        highest = part_deficit(p, n, k);
+    }
+    return receiver;
+}
+
 /* Gives the node's excess cells directly to nodes below their target. */
-static void move_directly(struct placement *p, const struct search *search, uint32_t node)
+static void move_directly(struct placement *p, const struct search *search, uint32_t node,
+                          typeof(find_receiver) *find)
 {
     for (uint32_t i = search->first[node]; i < search->first[node + 1] && above_target(p, node);
          i++) {
         uint16_t *cell = p->table + search->list[i];
         uint32_t k = search->list[i] % p->width;
-        uint32_t receiver = find_receiver(p, cell - k, k);
+        uint32_t receiver = *cell == node ? find(p, cell - k, k) : NO_INDEX;
         if (receiver != NO_INDEX)
             cell_set(p, cell, receiver);
     }
@@ -137,8 +155,10 @@ int placement_equalise(struct placement *p)
                             .list = memory + 3 * count + 1};
 
     list_cells_by_node(p, search.first, search.list);
+    for (uint32_t n = 0; n < count && p->width > HEAD_WIDTH; n++)
+        move_directly(p, &search, n, find_receiver_in_part);
     for (uint32_t n = 0; n < count; n++)
-        move_directly(p, &search, n);
+        move_directly(p, &search, n, find_receiver);
 
     /* A chain moves several cells instead of one, so it is used only for the excess that
      * remains. */

@@ -9,6 +9,8 @@
  *   moves at most once.
  * - placement_spread_shards() exchanges cells between nodes to balance the shards of each.
  *
+ * A table with a tail has two more stages, which head.h describes.
+ *
  * The order of the rows and the tie-breaks come from a hash, not from indexes. Otherwise six nodes
  * would always form the same two triples, and the loss of one node would load only two others.
  *
@@ -21,6 +23,7 @@
 #include <stdlib.h>
 
 #include "client/admin/placement/balance.h"
+#include "client/admin/placement/head.h"
 #include "client/admin/placement/placement_table.h"
 #include "client/admin/placement/shards.h"
 
@@ -55,14 +58,27 @@ static void keep_valid_cells(struct placement *p, const uint16_t *current)
                 continue;
             to[best] = from[best];
             p->load[from[best]]++;
+            p->head_load[from[best]] += best < HEAD_WIDTH;
             p->zone_load[p->targets.zone[from[best]]]++;
         }
     }
 }
 
-/* Orders the cells of a new row, so that each node appears in the first columns in proportion to
- * its target. A collection with fewer replicas uses only those columns. prefix_counts[k *
- * node_count + n] counts how often node n appears in columns 0 to k. */
+/* Returns how much the node has in common with the first `k` cells. A machine outweighs any zones.
+ */
+static uint32_t closeness(const struct targets *targets, const uint16_t *cells, uint32_t k,
+                          uint32_t node)
+{
+    uint32_t sum = 0;
+    for (uint32_t i = 0; i < k; i++)
+        sum += (targets->machine[cells[i]] == targets->machine[node] ? KHO_MAP_REPLICAS_MAX : 0) +
+               (targets->zone[cells[i]] == targets->zone[node]);
+    return sum;
+}
+
+/* Orders the cells of a new row, so that the first columns are spread over the machines and zones,
+ * and each node appears in them in proportion to its target. prefix_counts[k * node_count + n]
+ * counts how often node n appears in columns 0 to k. */
 static void order_new_row(const struct placement *p, uint32_t row, uint32_t *prefix_counts)
 {
     uint16_t *cells = row_of(p, row);
@@ -70,12 +86,18 @@ static void order_new_row(const struct placement *p, uint32_t row, uint32_t *pre
         uint32_t *counts = prefix_counts + (size_t)k * p->targets.node_count;
         uint32_t best = k;
 
-        /* Compare the ratios of count to target, multiplied out to stay in integers. */
         for (uint32_t i = k + 1; i < p->width; i++) {
+            uint32_t close = closeness(&p->targets, cells, k, cells[i]);
+            uint32_t best_close = closeness(&p->targets, cells, k, cells[best]);
+
+            /* Compare the ratios of count to target, multiplied out to stay in integers. */
             uint64_t left = (uint64_t)counts[cells[i]] * p->target[cells[best]];
             uint64_t right = (uint64_t)counts[cells[best]] * p->target[cells[i]];
-            if (left < right ||
-                (left == right && placement_hash(row, cells[i]) < placement_hash(row, cells[best])))
+            if (close != best_close)
+                best = close < best_close ? i : best;
+            else if (left != right)
+                best = left < right ? i : best;
+            else if (placement_hash(row, cells[i]) < placement_hash(row, cells[best]))
                 best = i;
         }
 
@@ -110,9 +132,14 @@ static void fill_empty_cells(struct placement *p)
         for (uint32_t k = 0; k < p->width; k++) {
             if (cells[k] != PLACEMENT_NONE)
                 continue;
-            uint32_t zone = neediest_zone(p, cells, k);
-            KHO_ASSERT(zone != NO_INDEX);
-            uint32_t node = neediest_node(p, zone, cells, k);
+            uint32_t node = neediest_allowed(p, cells, k);
+
+            /* The nodes that the head needs may all be in the tail. */
+            if (node == NO_INDEX && p->checks_head) {
+                p->checks_head = false;
+                node = neediest_allowed(p, cells, k);
+                p->checks_head = true;
+            }
             KHO_ASSERT(node != NO_INDEX);
             cell_set(p, &cells[k], node);
         }
@@ -136,7 +163,7 @@ static int placement_run(struct placement *p, const struct map_node *nodes, cons
 {
     const struct targets *targets = &p->targets;
     uint32_t n = targets->node_count, z = targets->zone_count;
-    size_t numbers = 2 * (size_t)n + 4 * (size_t)z + targets->eligible_count + n + p->partitions;
+    size_t numbers = 3 * (size_t)n + 4 * (size_t)z + targets->eligible_count + n + p->partitions;
     uint32_t *prefix_counts = NULL;
     p->memory = calloc(numbers, sizeof *p->memory);
     p->nodes = calloc(z, sizeof *p->nodes);
@@ -149,7 +176,8 @@ static int placement_run(struct placement *p, const struct map_node *nodes, cons
     if (rc == 0) {
         p->load = p->memory;
         p->target = p->load + n;
-        p->zone_load = p->target + n;
+        p->head_load = p->target + n;
+        p->zone_load = p->head_load + n;
         p->zone_target = p->zone_load + z;
         p->zones.items = p->zone_target + z;
         p->zones.position = p->zones.items + z;
@@ -166,8 +194,11 @@ static int placement_run(struct placement *p, const struct map_node *nodes, cons
         rc = targets_round(targets, p->load, p->target, p->zone_target);
 
         if (rc == 0) {
+            p->checks_head = p->width > HEAD_WIDTH;
             heaps_build(p, items);
             fill_empty_cells(p);
+            if (p->checks_head)
+                heads_replace_misfits(p);
             rc = placement_equalise(p);
         }
         if (rc == 0)
@@ -178,6 +209,8 @@ static int placement_run(struct placement *p, const struct map_node *nodes, cons
      * columns. */
     if (rc == 0 && current != NULL)
         restore_columns(p);
+    if (rc == 0 && current != NULL && p->checks_head)
+        heads_free_successors(p);
     for (uint32_t i = 0; rc == 0 && current == NULL && i < p->partitions; i++)
         order_new_row(p, p->order[i], prefix_counts);
 
@@ -199,13 +232,15 @@ int placement_balance(const struct map_node *nodes, uint32_t node_count, uint32_
     p.table = malloc(bytes > 0 ? bytes : 1);
     int rc =
         p.table == NULL ? -ENOMEM : targets_init(&p.targets, nodes, node_count, partitions, width);
+    if (rc == 0 && width > HEAD_WIDTH)
+        rc = targets_init(&p.head, nodes, node_count, partitions, HEAD_WIDTH);
     if (rc == 0)
         rc = placement_run(&p, nodes, current);
     if (rc == 0)
         memcpy(ret_table, p.table, bytes);
 
-    if (p.table != NULL)
-        targets_fini(&p.targets);
+    targets_fini(&p.targets);
+    targets_fini(&p.head);
     free(p.table);
     return rc;
 }

@@ -89,29 +89,58 @@ void heaps_build(struct placement *p, uint32_t *items)
 
 /* --- Rows ------------------------------------------------------------------------------------- */
 
+/* Returns how many of the first `width` cells, apart from cell `except`, lie in a machine or zone.
+ * `domains` has that of each node. */
+static uint32_t count_in_domain(const uint16_t *cells, uint32_t width, uint32_t except,
+                                const uint32_t *domains, uint32_t domain)
+{
+    uint32_t count = 0;
+    for (uint32_t k = 0; k < width; k++)
+        count += k != except && cells[k] != PLACEMENT_NONE && domains[cells[k]] == domain;
+    return count;
+}
+
+/* Returns true if the node would get from the head of its current row into the tail, or back. It
+ * would keep the records of the collections that it has left, since it keeps the partition (R5). */
+static bool crosses(const struct placement *p, const uint16_t *cells, uint32_t k, uint32_t node)
+{
+    if (p->current == NULL || p->width <= HEAD_WIDTH)
+        return false;
+    const uint16_t *current = p->current + (cells - p->table);
+    for (uint32_t j = 0; j < p->width; j++)
+        if (current[j] == node)
+            return (j < HEAD_WIDTH) != (k < HEAD_WIDTH);
+    return false;
+}
+
 /* Returns true if the node is not in the row yet, and its machine is allowed in the row in place of
  * cell `except`. */
 static bool row_allows_node(const struct placement *p, const uint16_t *cells, uint32_t except,
                             uint32_t node)
 {
-    const uint32_t *machine = p->targets.machine;
-    uint32_t count = 0;
-    for (uint32_t k = 0; k < p->width; k++) {
+    const uint32_t *machines = p->targets.machine, machine = machines[node];
+    for (uint32_t k = 0; k < p->width; k++)
         if (cells[k] == node)
             return false;
-        count += k != except && cells[k] != PLACEMENT_NONE && machine[cells[k]] == machine[node];
-    }
-    return count < p->targets.machine_limit_per_row;
+    if (p->checks_head && except < HEAD_WIDTH &&
+        count_in_domain(cells, HEAD_WIDTH, except, machines, machine) >=
+            p->head.machine_limit_per_row)
+        return false;
+    return count_in_domain(cells, p->width, except, machines, machine) <
+               p->targets.machine_limit_per_row &&
+           !crosses(p, cells, except, node);
 }
 
 /* Returns true if a node of the zone is allowed in the row in place of cell `except`. */
 static bool row_allows_zone(const struct placement *p, const uint16_t *cells, uint32_t except,
                             uint32_t zone)
 {
-    uint32_t count = 0;
-    for (uint32_t k = 0; k < p->width; k++)
-        count += k != except && cells[k] != PLACEMENT_NONE && p->targets.zone[cells[k]] == zone;
-    return count < p->targets.zone_row_cells_max[zone];
+    const uint32_t *zones = p->targets.zone;
+    if (p->checks_head && except < HEAD_WIDTH &&
+        count_in_domain(cells, HEAD_WIDTH, except, zones, zone) >= p->head.zone_row_cells_max[zone])
+        return false;
+    return count_in_domain(cells, p->width, except, zones, zone) <
+           p->targets.zone_row_cells_max[zone];
 }
 
 bool row_allows(const struct placement *p, const uint16_t *cells, uint32_t except, uint32_t node)
@@ -120,12 +149,14 @@ bool row_allows(const struct placement *p, const uint16_t *cells, uint32_t excep
            row_allows_zone(p, cells, except, p->targets.zone[node]);
 }
 
-static void adjust_load(struct placement *p, uint32_t node, bool increase)
+static void adjust_load(struct placement *p, const uint16_t *cell, bool increase)
 {
-    uint32_t zone = p->targets.zone[node];
+    uint32_t node = *cell, zone = p->targets.zone[node];
     uint32_t delta = increase ? 1 : UINT32_MAX; /* unsigned, so adding UINT32_MAX subtracts 1 */
     p->load[node] += delta;
     p->zone_load[zone] += delta;
+    if ((size_t)(cell - p->table) % p->width < HEAD_WIDTH)
+        p->head_load[node] += delta;
     heap_sift(p, &p->nodes[zone], p->nodes[zone].position[node]);
     heap_sift(p, &p->zones, p->zones.position[zone]);
 }
@@ -133,9 +164,9 @@ static void adjust_load(struct placement *p, uint32_t node, bool increase)
 void cell_set(struct placement *p, uint16_t *cell, uint32_t node)
 {
     if (*cell != PLACEMENT_NONE)
-        adjust_load(p, *cell, false);
+        adjust_load(p, cell, false);
     *cell = (uint16_t)node;
-    adjust_load(p, node, true);
+    adjust_load(p, cell, true);
 }
 
 /* Returns the item with the largest deficit among those allowed in cell `k` of the row `cells`, or
@@ -165,4 +196,22 @@ uint32_t neediest_node(const struct placement *p, uint32_t zone, const uint16_t 
 {
     KHO_ASSERT(zone < p->targets.zone_count);
     return heap_neediest(p, &p->nodes[zone], 0, cells, k);
+}
+
+uint32_t neediest_allowed(const struct placement *p, const uint16_t *cells, uint32_t k)
+{
+    uint32_t zone = neediest_zone(p, cells, k);
+    uint32_t node = zone != NO_INDEX ? neediest_node(p, zone, cells, k) : NO_INDEX;
+    for (zone = 0; node == NO_INDEX && zone < p->targets.zone_count; zone++)
+        if (row_allows_zone(p, cells, k, zone))
+            node = neediest_node(p, zone, cells, k);
+    return node;
+}
+
+int64_t part_deficit(const struct placement *p, uint32_t node, uint32_t k)
+{
+    KHO_ASSERT(p->width > HEAD_WIDTH);
+    int64_t head =
+        (int64_t)(p->head.node_parts[node] / TARGETS_PARTS_PER_CELL) - p->head_load[node];
+    return k < HEAD_WIDTH ? head : (int64_t)p->target[node] - p->load[node] - head;
 }

@@ -22,7 +22,7 @@ struct recipient {
     uint64_t weight;
     uint32_t row_cells_max; /* the most cells of one row that it may hold */
     uint64_t parts;         /* its share */
-    bool capped;            /* the share is the most that it may hold */
+    bool capped;            /* the share is the most, or the least, that it may hold */
     /* While its share is divided: what is left for the children that are not capped, and their
      * total weight. */
     uint64_t open_parts, open_weight;
@@ -120,6 +120,17 @@ static void level_divide(const struct targets *targets, enum level level)
             r->parts = kho_min(parts, most);
             r->capped = parts > most;
             again |= r->capped;
+        }
+
+        /* With three zones, each is in the head of every row, however small it is. */
+        const bool has_floor =
+            level == LEVEL_ZONE && targets->zone_count == HEAD_WIDTH && targets->width > HEAD_WIDTH;
+        const uint64_t least = TARGETS_PARTS_PER_CELL * targets->partitions;
+        for (struct recipient *r = all; has_floor && !again && r < all + HEAD_WIDTH; r++) {
+            if (r->parts >= least)
+                continue;
+            r->parts = least;
+            r->capped = again = true;
         }
     }
 }

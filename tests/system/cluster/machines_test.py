@@ -170,3 +170,31 @@ def test_node_with_the_given_address_is_selected_last(clusters):
                            for (name, host), port in zip(hosts.items(), free_ports(4))], partitions=64)
     answer = cluster.kho("node", "ok-to-stop", "--machine", "127.0.0.1", "--json", expect=None).json()
     assert answer["nodes"] == ["a2", "a1"]
+
+
+def test_a_collection_with_fewer_replicas_survives_a_zone(clusters):
+    cluster = clusters.of([clusters.member(name) for name in "abcde"], partitions=16, replicas=5)
+    cluster.kho("collection", "create", "notes", "--replicas", "3")
+    rows = "".join('{"id": "key%d"}\n' % number for number in range(100)).encode()
+    cluster.kho("import", "notes", "-", "--format", "jsonl", stdin=rows)
+
+    # Every node is in every row, so these zones cannot be put right.
+    for name, zone in zip("abcde", "xxyyz"):
+        cluster.kho("node", "set-zone", name, zone, *UNLIMITED)
+    report = status(cluster, expect=None)
+    assert report["health"] == "degraded"
+    assert [problem["code"] for problem in report["problems"]] == ["collection_shares_zone"]
+    refusal = cluster.kho("collection", "create", "drafts", "--replicas", "3", expect=None)
+    assert refusal.code != 0 and "add a node to the smallest zone" in refusal.text
+
+    add(cluster, clusters.member("f").start(), options=("--zone", "z"))
+    assert status(cluster)["availability"]["zone_failures_tolerated"] == 1
+    cluster.kho("collection", "create", "drafts", "--replicas", "3")
+
+    # The drain needs two rounds, and must not wait for its dead node.
+    cluster.members[3].kill()
+    cluster.kho("node", "drain", "d", *UNLIMITED)
+    assert status(cluster, expect=None)["availability"]["zone_failures_tolerated"] == 1
+    for member in cluster.members[:2]:
+        member.kill()
+    assert len(cluster.kho("export", "notes", "--format", "jsonl").out.splitlines()) == 100

@@ -106,7 +106,7 @@ class Member(harness.Node):
 class Members(harness.Access):
     """A cluster of Member nodes with one collection."""
 
-    def __init__(self, members, collection="records", prefix=(), zones=(), partitions=None, tool=KHO):
+    def __init__(self, members, collection="records", prefix=(), zones=(), partitions=None, tool=KHO, replicas=None):
         self.members, self.tool = members, tool
         self.prefix = list(prefix)
         self.cluster = ",".join(member.address for member in members)
@@ -116,6 +116,7 @@ class Members(harness.Access):
             ",".join(member.name for member in members), "--out", path("map"),
             *(("--zones", ",".join(zones)) if zones else ()),
             *(("--partitions", str(partitions)) if partitions else ()),
+            *(("--replicas", str(replicas)) if replicas else ()),
             *[member.address for member in members])
         self.kho("collection", "create", collection)
 

@@ -28,7 +28,16 @@ static bool majority_responded(struct kho *client)
 int collection_create(struct connection *connection, const struct kho_collection_info *settings,
                       bool if_missing, struct ops_error *error)
 {
+    struct kho_map map;
     struct waited_status waited = {.done = false};
+
+    /* Zones must not delay a legal hold. */
+    if (settings->kind != KHO_COLLECTION_HOLD &&
+        connection_collection(connection, settings->name) == NULL &&
+        topology_map(connection->client, &map) &&
+        topology_check_replicas(&map, settings->name, settings->replicas, error) != 0)
+        return -EINVAL;
+
     int rc = kho_collection_create(connection->client, settings, connection->deadline_ms,
                                    waited_status_cb, &waited);
     rc = connection_await(connection, rc, &waited);

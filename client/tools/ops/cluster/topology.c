@@ -3,6 +3,7 @@
  * without a map counts as having no nodes. */
 #include "client/tools/ops/cluster/topology.h"
 
+#include <errno.h>
 #include <netdb.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -227,6 +228,41 @@ unsigned topology_zone_count(struct kho *client)
     unsigned zones = count_domains(nodes, map.node_count, share_zone);
     free(nodes);
     return zones;
+}
+
+uint32_t topology_crowded_partitions(const struct kho_map *map, unsigned replicas)
+{
+    if (replicas < 2 || replicas >= map->replicas)
+        return 0;
+
+    struct kho_map_node *nodes = copy_nodes(map);
+    const unsigned columns = replicas < 3 ? replicas : 3;
+    const bool has_enough_zones = count_domains(nodes, map->node_count, share_zone) >= 3;
+    uint32_t crowded = 0;
+    for (uint32_t p = 0; has_enough_zones && p < map->partitions; p++) {
+        struct kho_map_partition row;
+        bool shares = false;
+        kho_map_partition(map, p, &row);
+        for (unsigned k = 1; k < columns; k++)
+            for (unsigned j = 0; j < k; j++)
+                shares |= share_zone(&nodes[row.nodes[j]], &nodes[row.nodes[k]]);
+        crowded += shares;
+    }
+    free(nodes);
+    return crowded;
+}
+
+int topology_check_replicas(const struct kho_map *map, const char *collection, unsigned replicas,
+                            struct ops_error *error)
+{
+    const uint32_t crowded = topology_crowded_partitions(map, replicas);
+    if (crowded == 0)
+        return 0;
+    return ops_fail(
+        error, -EINVAL,
+        "%s: with %u replicas, two would share a zone in %u partition%s; run 'kho cluster "
+        "rebalance' first, and add a node to the smallest zone if that moves nothing",
+        collection, replicas, crowded, plural(crowded));
 }
 
 enum { MATCH_NONE, MATCH_NODE, MATCH_MACHINE };

@@ -7,6 +7,7 @@
 
 #include <internal/api/admin.h>
 
+#include "client/tools/ops/base/error.h"
 #include "client/tools/ops/base/observer.h"
 
 /* Views the client's map, which is valid until the next call of the library. Returns false if
@@ -39,6 +40,13 @@ void topology_warn_loopback_names(const char *entered, const char *all,
 /* Returns the number of zones that have a node whose state in the map is "up" or "joining". A node
  * without a zone counts as a zone of its own. */
 unsigned topology_zone_count(struct kho *client);
+/* For a collection with fewer replicas than its cluster, returns the number of partitions in which
+ * two of its first three replicas share a zone, although there are three zones or more. Otherwise
+ * returns 0. */
+uint32_t topology_crowded_partitions(const struct kho_map *map, unsigned replicas);
+/* Returns 0 if a new collection would have no such partition, and otherwise -EINVAL. */
+int topology_check_replicas(const struct kho_map *map, const char *collection, unsigned replicas,
+                            struct ops_error *error);
 
 struct node_names {
     char **items;

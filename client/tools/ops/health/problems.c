@@ -298,6 +298,20 @@ static void add_shared_machine(struct snapshot *snapshot)
     finding_advise(snapshot, problem, enough ? REMEDY_spread_machines : REMEDY_add_machine, NULL);
 }
 
+/* One rebalance mends all collections, so only the first is named. */
+static void add_crowded_collection(struct snapshot *snapshot)
+{
+    struct small_text count;
+    LIST_EACH (collection, snapshot->collections) {
+        if (collection->partitions_crowded == 0)
+            continue;
+        finding_add(snapshot, FINDING_collection_shares_zone, NULL,
+                    FACTS({"collection", collection->name},
+                          {"count", human_count(collection->partitions_crowded, &count)}));
+        return;
+    }
+}
+
 static void add_etcd_failure(struct snapshot *snapshot, const struct kho_peer_error *member)
 {
     const char *detail = member->cause == KHO_EETCDUNREACHABLE
@@ -392,6 +406,7 @@ static void add_problems(struct snapshot *snapshot)
         add_etcd_failure(snapshot, member);
     add_authority(snapshot);
     add_shared_machine(snapshot);
+    add_crowded_collection(snapshot);
 }
 
 /* --- The next step ---------------------------------------------------------------------------- */

@@ -79,6 +79,7 @@ struct snapshot_collection {
     /* These count only the reachable replicas, and so are known even while full nodes make the
      * cluster unavailable. */
     struct snapshot_partition most_records, most_bytes;
+    uint32_t partitions_crowded; /* see topology_crowded_partitions() */
 };
 
 struct snapshot_rebalance {

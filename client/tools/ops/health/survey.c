@@ -128,6 +128,9 @@ static void copy_settings(struct snapshot *snapshot, const struct kho_cluster_in
     if (!info->in_etcd && info->authority != NULL)
         snapshot->authority = snapshot_node(snapshot, info->authority);
 
+    int64_t crowded[KHO_REPLICAS_MAX + 1]; /* per replica count, or -1 until it is needed */
+    memset(crowded, -1, sizeof crowded);
+
     snapshot->security.holds.items = holds_list(info, NULL, &snapshot->security.holds.count);
     for (size_t i = 0; i < info->collection_count; i++) {
         const struct kho_collection_info *from = &info->collections[i];
@@ -148,6 +151,9 @@ static void copy_settings(struct snapshot *snapshot, const struct kho_cluster_in
         snprintf(collection->name, sizeof collection->name, "%s", from->name);
         collection->dataset = from->dataset;
         collection->replicas = from->replicas;
+        if (crowded[from->replicas] < 0)
+            crowded[from->replicas] = topology_crowded_partitions(map, from->replicas);
+        collection->partitions_crowded = (uint32_t)crowded[from->replicas];
         collection->state = from->state;
         collection->is_trial = is_trial;
         collection->fenced = from->fenced;

@@ -14,6 +14,7 @@
 #include "client/tools/ops/base/memory.h"
 #include "client/tools/ops/cluster/names.h"
 #include "client/tools/ops/cluster/reserved.h"
+#include "client/tools/ops/cluster/topology.h"
 #include "client/tools/ops/policy/fit.h"
 #include "client/tools/ops/policy/revocation.h"
 
@@ -55,6 +56,9 @@ static int merge_collection(struct policy_plan *plan, struct kho_collection_info
         if (!owner.is_vacant || !family_is_root(owner.row.dataset))
             return names_refuse_creation(connection, wanted.name, &owner, error);
     }
+    if (existing == NULL && wanted.kind != KHO_COLLECTION_HOLD &&
+        topology_check_replicas(map, wanted.name, wanted.replicas, error) != 0)
+        return refuse_setting(plan, wanted.name, "replicas");
     if (existing == NULL) {
         policy_add_collection(&plan->result, &wanted);
         return 0;

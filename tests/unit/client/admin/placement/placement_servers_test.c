@@ -48,14 +48,18 @@ static uint32_t compute(const struct map_node *nodes, uint16_t *ret_table)
     return moved;
 }
 
-/* Replaces the table, and checks that a second computation would change nothing. Returns how many
- * replicas are copied. */
+/* Replaces the table, and checks that another computation would change nothing. Only mending the
+ * head of a wide table may take further rounds. Returns how many replicas are copied. */
 static uint32_t rebalance(void)
 {
     static uint16_t next[CELLS_MAX];
     uint32_t moved = compute(g.nodes, next);
     memcpy(g.table, next, sizeof next);
     g.placed = true;
+    for (uint32_t round = 1; round < 4 && g.width > HEAD_WIDTH; round++) {
+        moved += compute(g.nodes, next);
+        memcpy(g.table, next, sizeof next);
+    }
     assert_int_equal(compute(g.nodes, next), 0);
     return moved;
 }
