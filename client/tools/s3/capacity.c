@@ -6,7 +6,8 @@
  *
  * The *basic* process has S3_MEMORY_MIN, for one client, 1,024 requests and 96 MiB of buffers. Of
  * any further memory, clients and requests get an eighth each, and buffers the rest. In a smaller
- * process, all parts shrink in proportion. */
+ * process, all parts shrink in proportion. A large one spends a part of its buffers on receiving
+ * uploads in larger pieces. */
 #include "client/tools/s3/capacity.h"
 
 #include <inttypes.h>
@@ -28,6 +29,8 @@ enum {
     REQUEST_BYTES = 256 << 10,        /* its stack, and the buffers of HTTP and TLS */
     REQUEST_KERNEL_BYTES = 384 << 10, /* its thread, and a socket that is full in one direction */
     RECEIVE_BYTES = 160 << 10,        /* the kernel doubles this */
+    LARGE_CONNECTION_BYTES = 128 << 10,
+    LARGE_PROCESS_BYTES = 1 << 30,
     CLIENT_BYTES = 64 << 20,
     CLIENT_FILES = 512 /* the descriptors for the shards and the key tables */
 };
@@ -89,6 +92,10 @@ struct s3_capacity s3_capacity_plan(uint64_t memory_bytes)
     requests =
         kho_min(kho_min(requests, REQUESTS_MAX), (limit - process) / 2 / REQUEST_KERNEL_BYTES);
 
+    uint32_t connection_bytes =
+        process >= LARGE_PROCESS_BYTES ? LARGE_CONNECTION_BYTES : S3_HEAD_BYTES_MAX;
+    uint64_t enlarged_bytes = requests * (connection_bytes - S3_HEAD_BYTES_MAX);
+
     /* The kernel enlarges the socket of a fast upload to several MiB. It limits their sum by the
      * machine's memory, which does not protect a small container. */
     bool is_tight = resources->has_memory_limit && limit - process < MEMORY_DEFAULT;
@@ -96,9 +103,10 @@ struct s3_capacity s3_capacity_plan(uint64_t memory_bytes)
     /* A client applies `client_write_bytes` both to writes in flight and to retained ones, so that
      * is half of its memory. */
     const struct s3_capacity capacity = {
-        .buffer_bytes = BASIC_BUFFER_BYTES * basic / S3_MEMORY_MIN + 6 * eighth,
+        .buffer_bytes = BASIC_BUFFER_BYTES * basic / S3_MEMORY_MIN + 6 * eighth - enlarged_bytes,
         .table_bytes = limit - process - requests * REQUEST_KERNEL_BYTES,
         .connections = connections_choose(requests + PEERS_SPARE, clients, files),
+        .connection_bytes = connection_bytes,
         .receive_bytes = is_tight ? RECEIVE_BYTES : 0,
         .clients = (unsigned)clients,
         .client_write_bytes = CLIENT_BYTES / 2 * basic / S3_MEMORY_MIN,

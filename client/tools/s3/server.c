@@ -26,7 +26,6 @@
 #include "client/tools/s3/protocol/cors.h"
 
 enum {
-    CONNECTION_BYTES = 32 << 10, /* libmicrohttpd's buffer, which bounds a request's headers */
     SEND_BLOCK_BYTES = 64 << 10,
     SEND_BLOCK_SHARE = 16, /* a download that has reserved much may have a block of this fraction */
     UNSENT_BYTES_MAX = 4 * SEND_BLOCK_BYTES, /* what the kernel buffers for a connection */
@@ -353,6 +352,14 @@ static void begin_request(struct session *session, const char *method)
     struct s3_server *server = session->server;
     struct s3_request *request = &session->request;
     const char *target = session->exchange.target;
+
+    /* The headers are copied, and only this many bytes are planned for that. */
+    if (MHD_get_connection_info(session->http, MHD_CONNECTION_INFO_REQUEST_HEADER_SIZE)
+            ->header_size > S3_HEAD_BYTES_MAX) {
+        s3_fail(request, S3_REQUEST_HEADER_SECTION_TOO_LARGE);
+        return;
+    }
+
     MHD_get_connection_values(session->http, MHD_HEADER_KIND, header_cb, request);
     if (request->response.error != S3_OK || !check_framing(request) ||
         !s3_request_parse(request, method, target, server->domain) ||
@@ -445,7 +452,10 @@ static void *on_target(void *arg, const char *target, struct MHD_Connection *htt
 {
     struct session *session = session_of(http);
     (void)arg;
-    session->exchange.target = abort_if_null(strdup(target != NULL ? target : ""));
+
+    /* begin_request() refuses a target that is truncated here. */
+    session->exchange.target =
+        abort_if_null(strndup(target != NULL ? target : "", S3_HEAD_BYTES_MAX));
     return session;
 }
 
@@ -557,7 +567,7 @@ int s3_server_start(struct s3_server *server, struct ops_error *error)
         {MHD_OPTION_URI_LOG_CALLBACK, (intptr_t)on_target, NULL},
         {MHD_OPTION_NOTIFY_COMPLETED, (intptr_t)on_completed, NULL},
         {MHD_OPTION_CONNECTION_LIMIT, connections + S3_CLOSING_MAX, NULL},
-        {MHD_OPTION_CONNECTION_MEMORY_LIMIT, CONNECTION_BYTES, NULL},
+        {MHD_OPTION_CONNECTION_MEMORY_LIMIT, server->capacity.connection_bytes, NULL},
         {MHD_OPTION_THREAD_STACK_SIZE, STACK_BYTES, NULL},
         {MHD_OPTION_END, 0, NULL},
     };

@@ -130,6 +130,12 @@ def test_unusable_headers_are_refused(gateway, headers, error):
     assert get(gateway, "records", "unusable") == MISSING
 
 
+def test_long_head_is_refused_although_it_fits_the_buffer(gateway):
+    large = Gateway(gateway.cluster, "--memory", "1G")
+    for target, headers in ("/records/" + "k" * 40000, {}), ("/records/key", {"h": "v" * 40000}):
+        assert send(large, Request("GET", target, headers).head()) == (400, "RequestHeaderSectionTooLarge")
+
+
 def test_ambiguous_length_is_refused(gateway):
     assert send(gateway, Request("PUT", "/records/ambiguous").head()) == (411, "MissingContentLength")
     twice = put("ambiguous", 0).replace(b"host:", b"Content-Length: 0\r\nhost:")

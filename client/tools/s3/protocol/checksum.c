@@ -1,7 +1,8 @@
-/* checksum.c: see checksum.h. OpenSSL computes the digests, and ISA-L computes CRC32 and CRC32C.
- * ISA-L has CRC64NVME only since version 2.31, which Debian 12 lacks, so it is computed here. */
+/* checksum.c: see checksum.h. OpenSSL computes the digests, and ISA-L computes the CRCs. ISA-L has
+ * CRC64NVME only since version 2.31, which Debian 12 lacks, so there is a slower fallback here. */
 #include "client/tools/s3/protocol/checksum.h"
 
+#include <dlfcn.h>
 #include <pthread.h>
 #include <strings.h>
 
@@ -29,25 +30,15 @@ static pthread_once_t tables_once = PTHREAD_ONCE_INIT;
 static uint64_t crc64_table[8][256]; /* [n][b] is the remainder of the byte b and n zero bytes */
 static EVP_MD *digests[S3_MD5 + 1];  /* fetched once, because each fetch takes a global lock */
 
+/* ISA-L's function, or crc64_by_table(). */
+static uint64_t (*crc64_update)(uint64_t crc, const uint8_t *bytes, uint64_t len);
+
 static uint64_t times_x(uint64_t remainder, enum s3_algorithm algorithm)
 {
     return remainder >> 1 ^ ((remainder & 1) != 0 ? polynomials[algorithm] : 0);
 }
 
-static void tables_init(void)
-{
-    for (unsigned byte = 0; byte < 256; byte++) {
-        uint64_t remainder = byte;
-        for (unsigned bit = 0; bit < 64; bit++) {
-            remainder = times_x(remainder, S3_CRC64NVME);
-            crc64_table[bit / 8][byte] = remainder;
-        }
-    }
-    for (enum s3_algorithm algorithm = S3_SHA1; algorithm <= S3_MD5; algorithm++)
-        digests[algorithm] = abort_if_null(EVP_MD_fetch(NULL, s3_algorithms[algorithm].name, NULL));
-}
-
-static uint64_t crc64_update(uint64_t crc, const uint8_t *bytes, size_t len)
+static uint64_t crc64_by_table(uint64_t crc, const uint8_t *bytes, uint64_t len)
 {
     crc = ~crc;
     for (; len >= 8; bytes += 8, len -= 8) {
@@ -60,6 +51,24 @@ static uint64_t crc64_update(uint64_t crc, const uint8_t *bytes, size_t len)
     for (; len > 0; bytes++, len--)
         crc = crc >> 8 ^ crc64_table[0][(crc ^ *bytes) & 0xFF];
     return ~crc;
+}
+
+static void tables_init(void)
+{
+    /* It is looked up at run time, because the same packages run on old and new systems. */
+    *(void **)&crc64_update = dlsym(RTLD_DEFAULT, "crc64_rocksoft_refl");
+    if (crc64_update == NULL)
+        crc64_update = crc64_by_table;
+
+    for (unsigned byte = 0; byte < 256; byte++) {
+        uint64_t remainder = byte;
+        for (unsigned bit = 0; bit < 64; bit++) {
+            remainder = times_x(remainder, S3_CRC64NVME);
+            crc64_table[bit / 8][byte] = remainder;
+        }
+    }
+    for (enum s3_algorithm algorithm = S3_SHA1; algorithm <= S3_MD5; algorithm++)
+        digests[algorithm] = abort_if_null(EVP_MD_fetch(NULL, s3_algorithms[algorithm].name, NULL));
 }
 
 static uint64_t crc_load(const struct s3_checksum *checksum)
