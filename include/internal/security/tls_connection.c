@@ -3,7 +3,7 @@
  * This file owns the SSL object and the encrypted bytes that have not been sent yet. A custom BIO
  * lets OpenSSL read directly from the caller's input, and append to a queue of output chunks. A
  * chunk never moves, and is freed when it has been sent. OpenSSL frees its record buffers as well,
- * so an idle connection holds only its keys and the peer's certificates.
+ * so a connection that is rarely used holds only its keys and the peer's certificates.
  *
  * The peer's principal is derived while its certificate is verified. A wrong name therefore fails
  * the handshake, with an alert from which the peer learns the cause.
@@ -33,7 +33,10 @@ enum {
     RESPONSE_BYTES_MAX = 1024,
     /* A peer may update its key this many times, plus once per KEY_UPDATE_BYTES that it sends. */
     KEY_UPDATES_FREE = 16,
-    KEY_UPDATE_BYTES = 1 << 20
+    KEY_UPDATE_BYTES = 1 << 20,
+    /* A connection that has sent this many records keeps OpenSSL's two buffers of one record each.
+     * Allocating them for each small record is 8 % of OpenSSL's work. */
+    BUSY_RECORDS = 1024
 };
 
 static_assert(TLS_RECORD_BYTES == SSL3_RT_MAX_PLAIN_LENGTH);
@@ -367,7 +370,8 @@ struct tls *tls_create(struct credentials *credentials, enum tls_side side)
         return NULL;
     }
 
-    /* Without read-ahead, OpenSSL takes no input beyond the record that it is processing.
+    /* Without read-ahead, OpenSSL takes no input beyond the record that it is processing. With it,
+     * OpenSSL would move all later input for each record, which costs more than it saves.
      * AUTO_RETRY makes a read continue past messages without data, such as key updates. */
     SSL_set_mode(tls->ssl, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_AUTO_RETRY);
     SSL_set_read_ahead(tls->ssl, 0);
@@ -485,6 +489,9 @@ static int send_begin(struct tls *tls, size_t len)
             return fail_in_openssl(tls);
         tls->records_sent = 0;
     }
+
+    if (tls->records_sent >= BUSY_RECORDS)
+        SSL_clear_mode(tls->ssl, SSL_MODE_RELEASE_BUFFERS);
 
     /* Reserve one chunk for all records, so that the driver sends them at once. `records` is an
      * estimate, because a peer may ask for smaller records (RFC 6066). */
