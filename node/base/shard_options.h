@@ -53,6 +53,8 @@ struct shard_options {
     /* Compaction starts when this percentage of the bytes in sealed segments is dead, that is, no
      * longer referenced by the index: 10 to 90. */
     uint32_t compact_dead_percent;
+    /* While half of the disk is free, compaction also waits until a segment is 90 % dead. */
+    bool compacts_late;
     /* Asks the kernel for huge pages, for memory that is aligned to them and not yet written. The
      * driver supplies it, because the core makes no system calls. NULL is allowed. */
     void (*advise_huge_pages)(void *memory, size_t bytes);

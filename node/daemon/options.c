@@ -78,8 +78,9 @@ static const struct spec init_specs[] = {
      KIND_SIZE, COMMAND_LINE, FIELD(segment_bytes), 32 * MIB, 256 * MIB},
     {{"shards", "N",
       "Number of shards, 1 to 256. It cannot be changed later. Each shard has its own thread and "
-      "log. Use one per 100 million keys of the node, rounded up to a power of two, and at most "
-      "one per CPU core. Default: 1."},
+      "log. Use the fewest that hold the node's keys, because each further one makes calls "
+      "costlier: one per 100 million keys, rounded up to a power of two, and at most one per CPU "
+      "core. Default: 1."},
      KIND_NUMBER, COMMAND_LINE, FIELD(shards), 1, DATADIR_SHARDS_MAX},
     {{"key-file", "FILE",
       "Create an encrypted directory, which then never starts without its master key; see run."},
@@ -458,6 +459,7 @@ void options_shard(const struct options *options, uint32_t shards, struct shard_
 
     ret_shard->reserve_bytes = tuning.reserve_bytes;
     ret_shard->compact_rate = tuning.compact_rate;
+    ret_shard->compacts_late = true;
     ret_shard->recluster_rate = tuning.recluster_rate;
     ret_shard->scrub_ms = tuning.scrub_ms;
     ret_shard->audit_bytes_max = tuning.audit_bytes_max;

@@ -4,9 +4,9 @@
  * the copies are durable, the victim is reclaimed (reclaim.h). There are three purposes:
  *
  * - To free space. That starts when the percentage of dead bytes in sealed segments reaches
- *   options.compact_dead_percent, or when disk space is low (victim.h). A segment comes first if it
- *   is damaged, or holds versions that are shadowed by tombstones old enough to purge
- *   (purge_check.h).
+ *   options.compact_dead_percent, or when disk space is low. While space is plentiful, the victim
+ *   must also be almost dead (victim.h). A segment comes first, and never waits, if it is damaged,
+ *   or holds versions that are shadowed by tombstones old enough to purge (purge_check.h).
  * - To erase. The segments that a recompaction covers (recompaction.h) are compacted oldest first,
  *   however few dead bytes they have, and even if options.compact_rate is 0. They alternate with
  *   the victims that free space. One whose copies may not fit on the disk is left for later.

@@ -12,12 +12,14 @@ enum {
     /* The same if the room is used up. It is below the reserve's share of the log (state.h), so
      * that a victim exists before the tombstones of scattered deletes have filled the reserve. */
     SCRAP_PERCENT = 1,
-    URGENT_PERCENT = 15, /* urgent if dead percent >= compact_dead_percent + this */
+    LATE_DEAD_PERCENT = 90, /* minimum dead percentage of a victim if space is plentiful */
+    URGENT_PERCENT = 15,    /* urgent if dead percent >= compact_dead_percent + this */
     /* A segment is compacted even under load if repacking would save this percentage of it. That is
      * typical for records written one at a time, which take several times the space needed. */
     VERY_LOOSE_PERCENT = 33,
     /* An unsealed segment is repacked only if loose_bytes >= size / OPEN_LOOSE_DIVISOR. */
     OPEN_LOOSE_DIVISOR = 64,
+    FILES_DIVISOR = 8,     /* connections need most of a shard's open files */
     ESTIMATE_DIVISOR = 16, /* the copies of a segment may differ from its live bytes by this part */
     SMALL_RECORD_BYTES = 2048,   /* records are small if their mean stored size is below this */
     FOOTER_BYTES_PER_RECORD = 24 /* upper bound for a record's footer entry */
@@ -211,8 +213,22 @@ static double dead_percent(const struct store_state *shared, struct kho_now now)
     return total > 0 ? (double)dead * 100 / (double)total : 0;
 }
 
+/* Returns true if dead data costs nothing yet. Waiting then lets more records die before they are
+ * copied. Each segment is an open file, so those must be plentiful too. */
+static bool space_is_plentiful(const struct store_state *shared)
+{
+    const struct shard_options *options = &shared->options;
+    if (!options->compacts_late || state_disk_low(shared))
+        return false;
+    if (options->files_max != 0 && shared->manifest.listed > options->files_max / FILES_DIVISOR)
+        return false;
+    return shared->disk_free >= shared->disk_total / 2;
+}
+
 bool victim_is_urgent(const struct store_state *shared, struct kho_now now)
 {
+    if (space_is_plentiful(shared))
+        return false;
     return state_disk_low(shared) ||
            dead_percent(shared, now) >= shared->options.compact_dead_percent + URGENT_PERCENT;
 }
@@ -257,6 +273,7 @@ uint32_t victim_choose_for_space(const struct store_state *shared, struct kho_no
     if (best != MANIFEST_NO_SLOT)
         return best;
 
+    uint64_t dead_percent_min = space_is_plentiful(shared) ? LATE_DEAD_PERCENT : 0;
     for (uint32_t i = manifest->oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
         s = manifest_segment(manifest, i);
         if (!s->sealed || s->uncompactable || held_for_repair(shared, s))
@@ -272,6 +289,9 @@ uint32_t victim_choose_for_space(const struct store_state *shared, struct kho_no
          * dead bytes. */
         if (has_small_records(s) && s->loose_bytes * 100 >= s->size * VERY_LOOSE_PERCENT)
             very_loose = i;
+        if (reclaimable_bytes(s) * 100 < shrinkable_bytes(s) * dead_percent_min)
+            continue;
+
         if (is_worth_copying(s) && ripeness(manifest, s) > best_ripeness) {
             ripest = i;
             best_ripeness = ripeness(manifest, s);

@@ -14,7 +14,8 @@ uint64_t victim_reclaimable_bytes(const struct store_state *shared, struct kho_n
 /* Returns true if a segment can be reclaimed without reading it. A readable segment with recorded
  * damage is read first, because the affected blocks may be intact after all. */
 bool victim_certainly_empty(const struct store_state *shared, const struct segment *s);
-/* Returns true if disk space is low, or the dead percentage is far above the threshold. */
+/* Returns true if disk space is low, or if it is not plentiful (see below) and the dead percentage
+ * is far above the threshold. */
 bool victim_is_urgent(const struct store_state *shared, struct kho_now now);
 /* Returns a sealed segment without live records, or MANIFEST_NO_SLOT. Freeing it needs no disk
  * space for copies. One that need not be read is preferred. */
@@ -25,7 +26,10 @@ uint32_t victim_choose_empty(const struct store_state *shared, struct kho_now no
  *
  * The best one has the highest dead / live * sqrt(age). A young segment still loses records by
  * itself, whereas the dead bytes of an old one would stay for long (Rosenblum and Ousterhout, SOSP
- * 1991). On a disk without the room for cold segments, it is the one with the most dead bytes. */
+ * 1991). On a disk without the room for cold segments, it is the one with the most dead bytes.
+ *
+ * With options.compacts_late, space is *plentiful* while half of the disk is free, and the segments
+ * take few of the shard's open files. Only a segment that is 90 % dead can then be the best one. */
 uint32_t victim_choose_for_space(const struct store_state *shared, struct kho_now now);
 /* Returns the segment with the most dead records if the disk's room is used up, or
  * MANIFEST_NO_SLOT. Such *scraps* may be as little as a hundredth of it. Freeing them is too slow

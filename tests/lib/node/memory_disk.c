@@ -47,6 +47,7 @@ static int32_t execute(struct memory_disk *disk, struct op *op)
     struct medium *medium = &disk->medium;
     if (op->kind == OP_SPACE) {
         op->offset = disk->free_bytes;
+        op->total_bytes = disk->total_bytes;
         return 0;
     }
     if (op->kind == OP_READ && reads_bad_range(disk, op))

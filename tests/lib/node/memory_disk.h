@@ -9,8 +9,9 @@ enum { MEMORY_FILES = 64 }; /* Enough for a listing in any test. */
 
 struct memory_disk {
     struct medium medium;
-    uint64_t free_bytes; /* Free space, as seen by OP_SPACE and OP_ALLOCATE. */
-    uint64_t executed;   /* Number of operations executed so far. */
+    uint64_t free_bytes;  /* Free space, as seen by OP_SPACE and OP_ALLOCATE. */
+    uint64_t total_bytes; /* The size that OP_SPACE reports. */
+    uint64_t executed;    /* Number of operations executed so far. */
     /* Number of segments that were unlinked before the manifest's name was durable. */
     uint32_t unlinked_early;
     /* After `fail_after` more operations of kind `fail_kind`, the next `fail_count` of them fail

@@ -251,7 +251,7 @@ const struct node_shard *medium_find_unreclaimed_shard(struct workload *w,
                                                        const struct medium_view *view)
 {
     const struct cluster_options *o = &w->cluster->options;
-    uint64_t limit = (100 + o->compact_dead_percent) / 2;
+    uint64_t limit = (100 + (o->compacts_late ? 90 : o->compact_dead_percent)) / 2;
     for (uint32_t n = 0; o->compact_rate > 0 && n < o->nodes * o->shards; n++) {
         const struct medium_scan *scan = &view->scans[n / o->shards][n % o->shards];
         uint64_t dead = scan->sealed_bytes - kho_min(scan->sealed_live_bytes, scan->sealed_bytes);

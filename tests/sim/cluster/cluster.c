@@ -585,6 +585,7 @@ void node_start(struct node *node)
     options.scrub_ms = cluster->options.scrub_ms;
     options.tombstone_ms = cluster->options.tombstone_ms;
     options.compact_dead_percent = cluster->options.compact_dead_percent;
+    options.compacts_late = cluster->options.compacts_late;
     options.alignment = cluster->options.alignment;
     options.memory_max = node->memory_max = cluster->options.memory_max;
     options.cache_bytes_max = cluster->options.cache_bytes_max;

@@ -83,6 +83,7 @@ struct cluster_options {
     uint64_t segment_bytes, compact_rate, scrub_ms, tombstone_ms, memory_max, reserve_bytes;
     uint64_t cache_bytes_max; /* as in shard_options */
     uint32_t compact_dead_percent;
+    bool compacts_late;
     uint32_t deadline_ms; /* the clients' default deadline */
     uint32_t hedge_ms;
     uint64_t inflight_bytes_max, retained_bytes_max;

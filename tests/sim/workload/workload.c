@@ -165,6 +165,7 @@ void plan_from_seed(struct sim *sim, struct plan *ret_plan, struct cluster_optio
         o->compact_rate = 256ull << 20;
         o->compact_dead_percent = 10;
     }
+    o->compacts_late = o->compact_dead_percent > 50; /* the other runs are to compact often */
     /* Segments are small, so that compaction has several to choose from. They cannot be tiny,
      * because the number of files is limited. */
     o->segment_bytes = (p->churn ? 1 : one_of(sim, "segment", 1, 2, 8)) << 20;

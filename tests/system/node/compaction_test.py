@@ -9,7 +9,9 @@ from harness import STATUS, say, wait_for
 
 MIB = 1 << 20
 KEYS, ROUNDS = 12, 16
-FILES_MAX = 4  # the log's current and next segment, an open cold one, and a file that is kept for reuse
+# The log's current and next segment, an open cold one, and a file that is kept for reuse. On a disk that is half free, the
+# segment before the current one stays too, as long as more than a tenth of it is live.
+FILES_MAX = 5
 
 
 def test_compaction_frees_space_and_survives_a_kill(clusters):

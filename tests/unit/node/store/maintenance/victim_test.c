@@ -1,5 +1,5 @@
-/* victim_test.c: tests that compaction packs loose segments, and applies the compression of each
- * collection. */
+/* victim_test.c: tests that compaction packs loose segments, applies the compression of each
+ * collection, and waits while space is plentiful. */
 #include <internal/base/quantities.h>
 
 #include "node/store/maintenance/victim.h"
@@ -205,6 +205,68 @@ static void the_end_of_an_early_seal_is_room(void **state)
     assert_int_equal(room_in_copies(rig, 28 * MIB, 2 * MIB), 0);
 }
 
+enum { LATE_WRITES = 400, LATE_LEN = 20000 };
+
+/* Fills a log in which one record in `spacing` stays live, on a disk that is just half free.
+ * Returns the bytes that compaction has copied. */
+static uint64_t write_late(struct rig *rig, uint32_t spacing)
+{
+    rig->options.compacts_late = true;
+    rig->options.recluster_rate = 0;
+    rig->options.compact_rate = 1ull << 30;
+    rig->disk.total_bytes = 2 * (rig->disk.free_bytes - 100 * MIB);
+    rig_ready(rig);
+    for (uint32_t i = 0; i < LATE_WRITES; i++) {
+        struct rig_key key = rig_key(1, i % spacing == 0 ? i : 1);
+        assert_int_equal(rig_put(rig, &key, T0 + i, i, LATE_LEN, false, NULL), 0);
+        rig_run(rig);
+    }
+    settle(rig);
+    return rig_stat(rig, STAT_compaction_copied_bytes);
+}
+
+/* Segments that are 80 % dead stay until less than half of the disk is free. */
+static void compaction_waits_while_half_is_free(void **state)
+{
+    struct rig *rig = *state;
+    assert_int_equal(write_late(rig, 5), 0);
+    assert_false(victim_is_urgent(&rig->store->shared, rig->now));
+
+    rig->disk.free_bytes -= 200 * MIB;
+    rig_pass(rig, 60000);
+    settle(rig);
+    assert_true(rig_stat(rig, STAT_dead_bytes) * 2 < rig_stat(rig, STAT_sealed_bytes));
+}
+
+/* Segments that are 95 % dead do not stay. */
+static void almost_dead_segments_do_not_wait(void **state)
+{
+    assert_true(write_late(*state, 20) > 0);
+}
+
+/* Dead segments must not use up the open files. */
+static void compaction_does_not_wait_with_few_files(void **state)
+{
+    struct rig *rig = *state;
+    rig->options.files_max = 32;
+    assert_true(write_late(rig, 5) > 0);
+}
+
+/* An erasure replaces the segments that compaction has left. */
+static void erasures_do_not_wait(void **state)
+{
+    struct rig *rig = *state;
+    assert_int_equal(write_late(rig, 5), 0);
+
+    struct store_state *shared = &rig->store->shared;
+    const uint64_t boundary = shared->manifest.next_segment;
+    recompaction_mark(shared, boundary, KHO_ALL);
+    shared->manifest.erasure = (struct manifest_erasure){.generation = 1, .boundary = boundary};
+    recompaction_extend(&rig->store->recompaction, boundary);
+    settle(rig);
+    assert_true(recompaction_progress(shared) >= boundary);
+}
+
 int main(void)
 {
 #define VICTIM_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -216,6 +278,10 @@ int main(void)
         VICTIM_TEST(light_writes_do_not_keep_compaction_running),
         VICTIM_TEST(small_zstd_blocks_settle),
         VICTIM_TEST(the_end_of_an_early_seal_is_room),
+        VICTIM_TEST(compaction_waits_while_half_is_free),
+        VICTIM_TEST(almost_dead_segments_do_not_wait),
+        VICTIM_TEST(compaction_does_not_wait_with_few_files),
+        VICTIM_TEST(erasures_do_not_wait),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
