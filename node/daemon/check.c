@@ -20,6 +20,8 @@
 #include <time.h>
 #include <unistd.h>
 
+#include <openssl/crypto.h>
+
 #include <internal/base/units.h>
 #include <internal/program/logger.h>
 
@@ -27,6 +29,7 @@
 #include "node/daemon/capacity.h"
 #include "node/daemon/certs.h"
 #include "node/daemon/master_keys.h"
+#include "node/daemon/openssl_speed.h"
 #include "node/daemon/sync_probe.h"
 #include "node/io/listen.h"
 #include "node/io/locked_memory.h"
@@ -278,6 +281,15 @@ static void engine_check(struct check *check)
                io_engine_description(check->engine));
     else
         report(check, "io_engine", RESULT_OK, "%s", io_engine_description(check->engine));
+}
+
+/* An old OpenSSL is no fault, and on most systems the admin cannot choose another, so this never
+ * warns. */
+static void openssl_check(struct check *check)
+{
+    const char *advice = openssl_speed_advice(OpenSSL_version_num(), openssl_speed_cpu_is_wide());
+    report(check, "openssl", RESULT_OK, "version %s%s", OpenSSL_version(OPENSSL_VERSION_STRING),
+           advice);
 }
 
 static void memory_check(struct check *check)
@@ -629,6 +641,7 @@ bool check_run(const struct options *options, const char *file_error)
         address_check(&check);
         kernel_check(&check);
         engine_check(&check);
+        openssl_check(&check);
 
         directory_check(&check, status, error);
         ownership_check(&check);

@@ -19,6 +19,8 @@
 #include "node/io/datadir.h"
 #include "node/shard.h"
 
+enum { KEYS_PER_SHARD_MILLIONS = 100 }; /* as in the help of --shards */
+
 /* Warns if the volume is too small for the default reserve and the chosen segment size, or if the
  * default segment size was reduced to fit the volume. */
 static void volume_report(const struct options *options, const struct identity *identity,
@@ -124,5 +126,10 @@ int init_run(const struct options *options, char *error)
                options->data, incarnation, identity.shard_count,
                identity.shard_count == 1 ? "" : "s", size, options->data,
                options_encrypted(options) ? ", and the same key option" : "");
+
+    uint32_t fewer = identity.shard_count / 2;
+    if (!options->json && fewer > 0)
+        printf("note: for up to %u million keys, --shards %u needs less CPU time per call\n",
+               fewer * KEYS_PER_SHARD_MILLIONS, fewer);
     return 0;
 }

@@ -164,7 +164,7 @@ class Site:
     def shrink(self):
         """Makes the example's nodes small enough to share one machine."""
         self.edit("inventory.yml", "kho_memory: 4G", "kho_memory: 256M")
-        self.edit("inventory.yml", "kho_shards: 4", "kho_shards: 1\n    kho_init_options: --partitions 64\n"
+        self.edit("inventory.yml", "kho_shards: 1", "kho_shards: 1\n    kho_init_options: --partitions 64\n"
                   "    kho_node_options: {reserve: 64M, audit-max: 64M, busy-poll-us: 0}")
 
     def refused(self, messages, playbook="site.yml"):

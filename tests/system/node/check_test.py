@@ -11,7 +11,7 @@ import pytest
 from disks import disk, enter_mount_namespace, freeze
 from harness import NODE, Node, Program, path, run, wait_for, with_listen
 
-NAMES = ["configuration", "address", "kernel", "io_engine", "directory", "ownership", "file_system",
+NAMES = ["configuration", "address", "kernel", "io_engine", "openssl", "directory", "ownership", "file_system",
          "disk_space", "direct_io", "sync_latency", "memory", "locked_memory", "open_files",
          "clock"]
 LISTEN = ("--listen", "127.0.0.1:0")

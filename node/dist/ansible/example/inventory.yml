@@ -5,7 +5,7 @@ all:
     kho_admin: lan               # the name in your own certificate
     kho_packages: /srv/packages  # the directory with the packages, on this machine
     kho_memory: 4G               # per node
-    kho_shards: 4                # per node: the cores that it may use; permanent
+    kho_shards: 1                # per node: one per 100 million keys; permanent
 
 # Each disk becomes one node. Disk 2 of srv1 is the node srv1-2, on port 7702.
 servers:
