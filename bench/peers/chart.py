@@ -2,7 +2,8 @@
 
 import subprocess
 
-from results import COLD_MARK, capitalise, is_cold, number, peer_name
+from matched_cases import PEERS
+from results import COLD_MARK, capitalise, is_cold, number, ranked_peers
 from systems import CASES, CONDITIONAL, KILL_LEADER, KILLS, PRODUCTION, SYSTEMS
 
 
@@ -56,8 +57,8 @@ def summary(results):
 
 def matched(report):
     """Returns the chart of matched.json, which stands in bench/README.md."""
-    colours = {system.label: system.colour for system in SYSTEMS.values()}
+    colours = {system.label: system.colour for system in PEERS}
     return render([(row["title"], "records per second",
                     [("kho", SYSTEMS[PRODUCTION].colour, row["kho"], ""),
-                     (peer_name(row), colours[peer_name(row)], row["peer"], COLD_MARK * is_cold(row))])
+                     *((label, colours[label], peer["rate"], COLD_MARK * is_cold(peer)) for label, peer in ranked_peers(row))])
                    for row in report["cases"].values()])

@@ -21,7 +21,7 @@ from script import run
 
 SOURCES = Path(__file__).resolve().parent / "java"
 HOST = "127.0.0.1"
-COPIES = 3  # of each record, in every system
+COPIES = 3  # of each record, unless a system runs on one node alone
 SUSPENSION_MS_MAX = 24 * 3600 * 1000
 
 # The peers prefer Debian's JVM, on which the published figures were measured. Cassandra 5.0 cannot start on Java 25.
@@ -33,7 +33,7 @@ JAVA = [JVM, "-Xms1g", "-Xmx1g", "-XX:MaxDirectMemorySize=2g", "-XX:+UseParallel
         "-XX:-UsePerfData", "-XX:-UseDynamicNumberOfCompilerThreads", f"-XX:TieredCompileTaskTimeout={SUSPENSION_MS_MAX}",
         "-Dio.netty.leakDetection.level=disabled", "-Dio.netty.tryReflectionSetAccessible=true",
         "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", f"-Dlogback.configurationFile={SOURCES}/logback.xml",
-        "-Dzookeeper.admin.enableServer=false",
+        "-Dzookeeper.admin.enableServer=false", "-Djava.net.preferIPv4Stack=true",
         *(f"--add-opens=java.base/{package}=ALL-UNNAMED"
           for package in ("java.io", "java.nio", "java.util.zip", "jdk.internal.misc", "sun.nio.ch"))]
 
@@ -61,12 +61,14 @@ def _signal(processes, number):
 
 
 class Cluster:
-    """Three replicas and a load generator. A subclass implements _start_servers(), and sets these members."""
+    """The replicas of a system, and its load generator. A subclass implements _start_servers(), and sets these members."""
 
     profile = ""  # the name in messages, and in java/pom.xml
-    store = ""  # the class for this system in the Java generator, unless _build_generator() is overridden
+    copies = COPIES
+    store = ""  # the class for this system in the Java generator, or
+    generator = ""  # the generator that CMake builds
     generator_tools = ("javac", "mvn")  # the programs without which there is no generator
-    program = ""  # the server from Debian, or
+    program = ""  # the server from Debian or conda-forge, or
     artifact = ""  # the server from Maven
     data_files = ""  # a glob pattern
     single_use = False  # Each run gets new servers.
@@ -96,7 +98,7 @@ class Cluster:
         "replica" or "leader", such a server is killed when the measurement begins. Afterwards, the JVMs
         get up to `compile_seconds` to compile."""
         _signal(self._everything(), signal.SIGCONT)
-        if len(self.replicas) < COPIES:
+        if len(self.replicas) < self.copies:
             self.data.mkdir(exist_ok=True)
             self._start_servers()
         victim = kill and self._choose_victim(kill)
@@ -125,6 +127,12 @@ class Cluster:
 
     def _build_generator(self):
         """Downloads the system's libraries, and compiles its generator. Returns the command that runs it."""
+        if self.generator:
+            if not (self.bin_dir / self.generator).exists():
+                raise RuntimeError(f"{self.bin_dir / self.generator} was not built, because its client library is missing; "
+                                   "run tests/lib/install-deps --compare")
+            return [self.bin_dir / self.generator]
+
         shutil.rmtree(self.target, ignore_errors=True)
         run("mvn", "--batch-mode", "--quiet", "--file", SOURCES / "pom.xml", "--activate-profiles", self.profile,
             f"-Dkho.target={self.target}", "dependency:copy-dependencies")
@@ -226,4 +234,4 @@ class Cluster:
     def _growth(self, old_sizes):
         """Returns the bytes that were added to the data files, per replica. A file that has shrunk belongs to the
         store that an earlier run had kept."""
-        return sum(max(0, size - old_sizes.get(path, 0)) for path, size in self._file_sizes().items()) / COPIES
+        return sum(max(0, size - old_sizes.get(path, 0)) for path, size in self._file_sizes().items()) / self.copies

@@ -15,6 +15,7 @@ class Kafka(Cluster):
     profile, artifact, store = "kafka", "kafka-clients", "KafkaStore"
     data_files = "broker?/records-*/*.log"
     CLUSTER_ID = "kho-bench-compare-0000"
+    PROTOCOL = "PLAINTEXT"
 
     def _start_servers(self):
         controller, *ports = servers.free_ports(4)
@@ -27,12 +28,14 @@ class Kafka(Cluster):
         self.at = f"{HOST}:{ports[0]}"
 
     def _settings(self, number, port, controller):
-        listener = f"PLAINTEXT://{HOST}:{port}"
+        listener = f"{self.PROTOCOL}://{HOST}:{port}"
         return {
             "node.id": number,
             "process.roles": "broker,controller" if number == 1 else "broker",
             "listeners": f"{listener},CONTROLLER://{HOST}:{controller}" if number == 1 else listener,
             "advertised.listeners": listener,
+            "inter.broker.listener.name": self.PROTOCOL,
+            "listener.security.protocol.map": f"CONTROLLER:PLAINTEXT,{self.PROTOCOL}:{self.PROTOCOL}",
             "controller.listener.names": "CONTROLLER",
             "controller.quorum.voters": f"1@{HOST}:{controller}",
             "log.dirs": self.data / f"broker{number}",
@@ -61,6 +64,29 @@ class Kafka(Cluster):
         growth = super()._measure_and_delete(old_sizes, deferred_bytes)
         self._wait_until(lambda: not self._file_sizes())
         return growth
+
+
+class SecuredKafka(Kafka):
+    """The client and the followers use the JVM's TLS. Unlike kho, the brokers neither authenticate their clients, nor audit,
+    nor encrypt their files."""
+
+    PROTOCOL = "SSL"
+
+    def _start_servers(self):
+        key, certificate = self.data / "broker.key", self.data / "broker.crt"
+        servers.create_certificate(key, certificate)
+        (self.data / "broker.pem").write_bytes(key.read_bytes() + certificate.read_bytes())
+        super()._start_servers()
+        self.at += f" --trust {certificate}"
+
+    def _settings(self, number, port, controller):
+        return {
+            **super()._settings(number, port, controller),
+            "ssl.keystore.type": "PEM",
+            "ssl.keystore.location": self.data / "broker.pem",
+            "ssl.truststore.type": "PEM",
+            "ssl.truststore.location": self.data / "broker.crt",
+        }
 
 
 class BookKeeper(Cluster):
@@ -126,8 +152,7 @@ class SecuredBookKeeper(BookKeeper):
     authenticate their clients, nor audit, nor encrypt their files."""
 
     def _start_servers(self):
-        run("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-noenc", "-subj", "/CN=bench",
-            "-keyout", self.data / "bookie.key", "-out", self.data / "bookie.crt")
+        servers.create_certificate(self.data / "bookie.key", self.data / "bookie.crt")
         super()._start_servers()
         self.at += f" --trust {self.data / 'bookie.crt'}"
 

@@ -4,7 +4,7 @@ import json
 import textwrap
 
 from results import (COLD_MARK, NOISE_FACTOR, PUBLISHED, capitalise, enumeration, factor, gaps, is_cold, number, origin,
-                     peer_name)
+                     ranked_peers)
 from saturation import LENGTH_FACTOR
 from script import ROOT
 from systems import CASES, KILLS, PROMOTION_NOTE
@@ -12,9 +12,8 @@ from systems import CASES, KILLS, PROMOTION_NOTE
 BEGIN = "<!-- bench/compare --update-docs writes the text from here to the next comment. -->\n"
 END = "<!-- End of the results of bench/compare. -->\n"
 
-# README.md shows these cases, and any other that kho loses, except the one in which only the peer packs its events.
-SHOWN = ("put.relay", "get.relay", "put.single", "get", "append.packed")
-UNEQUAL = "append"
+# README.md shows these cases, and any other that kho loses.
+SHOWN = ("put.relay", "get.relay", "put.workers", "get.workers", "put.single", "overwrite.skewed", "get", "put.alone", "append.packed")
 
 
 def _wrap(text, indent=""):
@@ -41,21 +40,29 @@ def _table(results):
     return _grid(lines)
 
 
-def _rates(row):
-    return number(row["kho"]), number(row["peer"]) + COLD_MARK * is_cold(row)
+def _rate(peer):
+    return number(peer["rate"]) + COLD_MARK * is_cold(peer)
+
+
+def _ratios(row, peer):
+    return [ours / theirs for ours, theirs in zip(row["rounds"], peer["rounds"][peer["options"]])]
 
 
 def _is_lost(row):
-    return row["kho"] / row["peer"] <= 1 / NOISE_FACTOR
+    return any(row["kho"] / peer["rate"] <= 1 / NOISE_FACTOR for peer in row["peers"].values())
 
 
-def _verdict(row):
-    ratio = row["kho"] / row["peer"]
+def _verdict(row, best):
+    ratio = row["kho"] / best["rate"]
     if _is_lost(row):
         return f"**{1 / ratio:.1f}× slower**"
-    if is_cold(row):
+    if is_cold(best):
         return "–"
-    return f"{ratio:.1f}× faster" if min(row["ratios"]) >= NOISE_FACTOR else "about as fast"
+    return f"{ratio:.1f}× faster" if min(_ratios(row, best)) >= NOISE_FACTOR else "about as fast"
+
+
+def _peers(matched):
+    return enumeration([f"{label} {version}" for label, version in matched["versions"].items()])
 
 
 def _headline(matched):
@@ -68,33 +75,47 @@ def _headline(matched):
 
 def brief(matched):
     """Returns the section Performance of README.md. All its figures are from `matched`, the content of matched.json."""
-    lines = [["Load", "Peer", "Result for kho"], ["---"] * 3]
-    lines += [[row["title"], peer_name(row) + COLD_MARK * is_cold(row), _verdict(row)]
-              for name, row in matched["cases"].items() if name in SHOWN or (_is_lost(row) and name != UNEQUAL)]
+    lines = [["Load", "Best peer", "Result for kho"], ["---"] * 3]
+    for name, row in matched["cases"].items():
+        label, best = ranked_peers(row)[0]
+        if name in SHOWN or _is_lost(row):
+            lines.append([row["title"], label + COLD_MARK * is_cold(best), _verdict(row, best)])
+
     processor = matched["machine"].split(",")[0]
     return "\n".join([
         _wrap(f"{_headline(matched)}All processes shared {processor} and one disk. `bench/compare --matched` measures that, and "
-              f"these loads [on equal terms](bench/README.md#on-equal-terms).{gaps(matched)}"),
+              f"compares these loads [on equal terms](bench/README.md#on-equal-terms) with {_peers(matched)}.{gaps(matched)}"),
         _grid(lines)])
 
 
 def _saturated_details(matched):
     rates = matched["saturated"]
-    shares = ", ".join(f"{share:.2f}" for share in rates["rounds"]["disk_share"])
-    return _wrap(f"The saturated rounds are {LENGTH_FACTOR} times as long as the others. With 16 calls of 1,024, kho reached "
-                 f"{number(rates['puts'])} puts and {number(rates['gets'])} cached gets per second. With 32 random values of 1 MiB "
-                 f"in flight, it stored {number(rates['large_mb'])} MB/s. The disk alone wrote {number(rates['disk_mb'])} MB/s. "
+    text = (f"The saturated rounds are {LENGTH_FACTOR} times as long as the others. With 16 calls of 1,024, kho reached "
+            f"{number(rates['puts'])} puts and {number(rates['gets'])} cached gets per second. With 32 random values of 1 MiB "
+            f"in flight, it stored {number(rates['large_mb'])} MB/s.")
+    if "disk_mb" in rates:
+        shares = ", ".join(f"{share:.2f}" for share in rates["rounds"]["disk_share"])
+        text += (f" Like those nodes, the disk alone wrote to new space, at {number(rates['disk_mb'])} MB/s. "
                  f"The rounds gave these ratios of the three copies to the disk: {shares}.")
+    return _wrap(text)
+
+
+def _matched_line(row):
+    (label, best), *others = ranked_peers(row)
+    return [row["title"], number(row["kho"]), _rate(best), f"{label}: {best['setup']}", str(len(best["probes"])),
+            ", ".join(map(factor, _ratios(row, best))), ", ".join(f"{name}: {_rate(peer)}" for name, peer in others) or "–"]
 
 
 def matched_table(matched):
     """Returns the details of matched.json, for the terminal and bench/README.md."""
-    lines = [["In flight", "kho", "Peer", "The peer's set-up", "Set-ups tried", "Ratio in each round"],
-             ["---", "---:", "---:", "---", "---:", "---"]]
-    lines += [[row["title"], *_rates(row), f"{peer_name(row)}: {row['setup']}", str(len(row["probes"])),
-               ", ".join(map(factor, row["ratios"]))] for row in matched["cases"].values()]
-    peers = enumeration([f"{label} (version {version})" for label, version in matched["versions"].items()])
-    parts = [_grid(lines), _wrap(f"Rates are in records per second. kho is compared with {peers}.")] if matched["cases"] else []
+    lines = [["In flight", "kho", "Best peer", "Its set-up", "Set-ups tried", "Ratio in each round", "Other peer"],
+             ["---", "---:", "---:", "---", "---:", "---", "---"], *map(_matched_line, matched["cases"].values())]
+    text = f"Rates are in records per second. kho is compared with {_peers(matched)}."
+    if "minutes" in matched:
+        text += (f" The run had `--minutes {matched['minutes']:g}`, which shortens the search for set-ups and the warm-up of the JVMs, "
+                 "and gives the gets beyond the cache only one round.")
+
+    parts = [_grid(lines), _wrap(text)] if matched["cases"] else []
     if "saturated" in matched:
         parts.append(_saturated_details(matched))
     return "\n".join([*parts, _wrap(origin(matched))])

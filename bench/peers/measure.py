@@ -161,7 +161,7 @@ class Bench:
         self._warm_up(system, loads, window, end)
         return version
 
-    def run(self, system, case, settings, seconds=None, warmup=None):
+    def run(self, system, case, settings, seconds=None, warmup=None, attempts=ATTEMPTS_MAX):
         """Measures one candidate of a case, by default with the length and the warm-up of a round. Returns its rows by name."""
         options = self.options
         seconds = seconds or (options.saturated_seconds if case == SATURATED else options.seconds)
@@ -170,7 +170,7 @@ class Bench:
 
         # The longer warm-up is for a node that was started again after the previous round.
         warmup = warmup or options.warmup * (2 if kill else 1)
-        for _ in range(ATTEMPTS_MAX):
+        for _ in range(attempts):
             rows = self._measure(system, settings, seconds, warmup, kill, 1 if stays_cold else COMPILE_SECONDS)
             if not case.startswith("get") and rows["read_back"] == 0:  # Each get is checked at once.
                 raise RuntimeError("no record was read back")
@@ -184,7 +184,7 @@ class Bench:
         Each of the loads therefore runs briefly between the first windows."""
         requests, unseen = 0, [settings for settings in loads if settings != system.priming]
         # On a slow machine, the time can end before the compilers have begun. They would then look quiet.
-        requests_min = OPTIMISATION_CALLS if self.options.jvm_warmup is None else 0
+        requests_min = OPTIMISATION_CALLS if self.options.jvm_warmup is None and system.cluster.store else 0
         while requests < requests_min or (requests < PRIMING_REQUESTS and time.monotonic() < end):
             requests += self._measure(system, system.priming, window)["stored"]
             progress(f"warming up {system.label}: {requests:,} of {PRIMING_REQUESTS:,} requests")

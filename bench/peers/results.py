@@ -73,14 +73,14 @@ def origin(report):
             f"All servers and the client shared one machine: {report['machine']}.{gaps(report)}")
 
 
-def peer_name(row):
-    """Returns the name of the peer in a case of matched.json."""
-    return row["peer_label"].split()[0]
+def ranked_peers(row):
+    """Returns the label and the entry of each peer in a case of matched.json, with the fastest first."""
+    return sorted(row["peers"].items(), key=lambda item: -item[1]["rate"])
 
 
-def is_cold(row):
-    """Returns whether the peer's JVMs were still compiling in a case of matched.json."""
-    return row["compiler_cores"] > BUSY_COMPILER_CORES
+def is_cold(peer):
+    """Returns whether the JVMs were still compiling, for a peer's entry in a case of matched.json."""
+    return peer["compiler_cores"] > BUSY_COMPILER_CORES
 
 
 class Results:

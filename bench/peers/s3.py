@@ -1,17 +1,18 @@
 """Compares kho-s3 with MinIO, SeaweedFS and Garage. `bench/compare --s3` runs `s3.py BIN [OPTION...]`.
 
-Each system has three nodes, serves plain HTTP, syncs an object before it acknowledges it, and survives the
-loss of a node. One node serves all requests. Each round starts every system anew.
+Each system has three nodes, syncs an object before it acknowledges it, and survives the loss of a node. One node
+serves all requests. Secured kho and MinIO use TLS towards the client and between their nodes, and the others use none.
+Each round starts every system anew.
 """
 
 import argparse
 import contextlib
-import functools
 import hmac
 import json
 import os
 import secrets
 import shutil
+import socket
 import statistics
 import subprocess
 import time
@@ -20,7 +21,7 @@ from pathlib import Path
 from measure import describe_machine, progress
 from results import capitalise, factor, number
 from script import ignore_configuration, local_nodes, run, run_main, scratch_directory, selection
-from servers import free_ports, start, start_etcd, stop, wait_until
+from servers import create_certificate, free_ports, start, start_etcd, stop, wait_until
 
 LOADS = {"4 KiB": (4 << 10, 32), "64 MiB": (64 << 20, 4)}  # the size of an object, and the connections
 KEY, SECRET = "GK" + secrets.token_hex(12), secrets.token_hex(32)  # Garage requires this form.
@@ -34,6 +35,8 @@ def retry(*argv):
 
 class Peer:
     """A subclass starts its servers in launch(), and returns the port of its S3 service."""
+
+    scheme = "http"
 
     def __init__(self, directory):
         self.directory, self.processes = directory, []
@@ -50,20 +53,25 @@ class Peer:
         with scratch_directory() as directory, contextlib.closing(cls(directory)) as peer:
             os.environ.update(AWS_ACCESS_KEY_ID=KEY, AWS_SECRET_ACCESS_KEY=SECRET)
             port = peer.launch()
-            retry("s3cmd", "--config=/dev/null", "--no-ssl", "--region=us-east-1", "--host-bucket=",
-                  f"--host=127.0.0.1:{port}", "mb", "s3://bench")
-            yield port, [process.pid for process in peer.processes]
+            retry("s3cmd", "--config=/dev/null", "--ssl" if cls.scheme == "https" else "--no-ssl", "--no-check-certificate",
+                  "--region=us-east-1", "--host-bucket=", f"--host=127.0.0.1:{port}", "mb", "s3://bench")
+            yield cls.scheme, port, [process.pid for process in peer.processes]
 
 
 class MinIO(Peer):
     """Two data shards and one parity shard. MinIO always syncs."""
 
+    scheme = "https"
+
     def launch(self):
         ports, host = free_ports(3), os.environ.get("KHO_BENCH_ADDRESS", "127.0.0.1")  # see bench/compare
-        drives = [f"http://{host}:{port}{self.directory}/{port}" for port in ports]
+        (certs := Path(self.directory, "certs")).joinpath("CAs").mkdir(parents=True)
+        create_certificate(certs / "private.key", certs / "public.crt", host)
+        shutil.copy(certs / "public.crt", certs / "CAs")
+        drives = [f"https://{host}:{port}{self.directory}/{port}" for port in ports]
         for port in ports:  # Without MINIO_CI_CD, it refuses drives on the root file system.
             self.start("env", "MINIO_CI_CD=1", "MINIO_BROWSER=off", "MINIO_UPDATE=off", f"MINIO_ROOT_USER={KEY}",
-                       f"MINIO_ROOT_PASSWORD={SECRET}", "minio", "server", "--certs-dir", self.directory + "/certs",
+                       f"MINIO_ROOT_PASSWORD={SECRET}", "minio", "server", "--certs-dir", certs,
                        "--address", f"{host if host == '127.0.0.1' else ''}:{port}", *drives)
         return ports[0]
 
@@ -124,22 +132,44 @@ class Garage(Peer):
         return ports[2]
 
 
+def kho_pids(nodes):
+    return [file.read_text().split()[0] for file in Path(nodes.scratch).rglob("*pid")]
+
+
 @contextlib.contextmanager
-def serve_kho(programs, secure=False):
-    with local_nodes(programs, "--s3", "--memory", "1G", *["--secure"] * secure) as nodes:
+def serve_kho(programs):
+    with local_nodes(programs, "--s3", "--memory", "1G") as nodes:
         nodes.kho("collection", "create", "bench", "--objects")
-        if secure:
-            nodes.kho("grant", "add", "s3", "bench", "write", "--purpose", "bench", "--until", "1y")
         variables = nodes.kho("local", "status", "--json")["s3"]
         os.environ.update(variables)
-        pids = [file.read_text().split()[0] for file in Path(nodes.scratch).rglob("*pid")]
-        yield variables["AWS_ENDPOINT_URL"].rsplit(":", 1)[1], pids
+        yield "http", variables["AWS_ENDPOINT_URL"].rsplit(":", 1)[1], kho_pids(nodes)
 
 
-# The label of each system, its program, and a context that starts it and yields its port and its processes.
-SYSTEMS = {"kho-secured": ("kho-s3, secured, 3 copies", "kho-s3", functools.partial(serve_kho, secure=True)),
+@contextlib.contextmanager
+def serve_secured_kho(programs):
+    """The gateway of `kho local` serves only plain HTTP, so this starts one of its own."""
+    with local_nodes(programs, "--secure", "--memory", "1G") as nodes, contextlib.closing(Peer(nodes.scratch)) as gateway:
+        pki, keys, key, certificate = (Path(nodes.scratch, name) for name in ("nodes/pki", "keys", "https.key", "https.crt"))
+        nodes.kho("collection", "create", "bench", "--objects")
+        nodes.kho("grant", "add", "gateway", "bench", "write", "--purpose", "bench", "--until", "1y")
+        nodes.kho("cert", "issue", "service", "gateway", "--ca", pki)
+
+        create_certificate(key, certificate)
+        keys.touch(0o600)
+        keys.write_text(f"{KEY} {SECRET}\n")
+        os.environ.update(AWS_ACCESS_KEY_ID=KEY, AWS_SECRET_ACCESS_KEY=SECRET)
+
+        port, = free_ports(1)
+        gateway.start(f"{programs}/kho-s3", "serve", "--cluster", nodes.cluster, "--certs", pki / "service/gateway",
+                      "--access-keys", keys, "--listen", f"127.0.0.1:{port}", "--https-cert", certificate, "--https-key", key)
+        wait_until(lambda: socket.create_connection(("127.0.0.1", port)).close() is None, "kho-s3", gateway.processes)
+        yield "https", port, [*kho_pids(nodes), gateway.processes[0].pid]
+
+
+# The label of each system, its program, and a context that starts it and yields its scheme, its port and its processes.
+SYSTEMS = {"kho-secured": ("kho-s3, secured, 3 copies", "kho-s3", serve_secured_kho),
            "kho": ("kho-s3, 3 copies", "kho-s3", serve_kho),
-           "minio": ("MinIO, 2 data + 1 parity", "minio", MinIO.serve),
+           "minio": ("MinIO, TLS, 2 data + 1 parity", "minio", MinIO.serve),
            "seaweedfs": ("SeaweedFS, 2 copies", "weed", SeaweedFS.serve),
            "garage": ("Garage, 3 copies", "garage", Garage.serve)}
 
@@ -149,12 +179,12 @@ def cpu_seconds(pids):
     return sum(int(field[11]) + int(field[12]) for field in fields) / os.sysconf("SC_CLK_TCK")
 
 
-def measure(options, port, pids):
+def measure(options, scheme, port, pids):
     """Yields each case with its objects per second, the servers' CPU ms per MiB, and the generator's cores."""
     now, key = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime()), b"AWS4" + os.environb[b"AWS_SECRET_ACCESS_KEY"]
     for part in now[:8], "us-east-1", "s3", "aws4_request":
         key = hmac.digest(key, part.encode(), "sha256")
-    load = (f"{options.bin}/s3_load", port, os.environ["AWS_ACCESS_KEY_ID"], now, key.hex())
+    load = (f"{options.bin}/s3_load", scheme, port, os.environ["AWS_ACCESS_KEY_ID"], now, key.hex())
     for _ in range(2):  # The warm-up. SeaweedFS fails some puts until it has created its volumes.
         retry(*load, "put", 1000, 0.5, *[0] * 32)
     for label, (size, connections) in LOADS.items():
@@ -177,7 +207,7 @@ def to_markdown(report):
     lines += [[SYSTEMS[name][0], *map(number, rates.values()),
                "; ".join(number(report["cpu_ms_per_mib"][name][case]) for case in cases[-2:])]
               for name, rates in medians.items()]
-    lines += [["kho-s3 over the best peer", *map(factor, ratios.values()), ""]] if ratios else []
+    lines += [["Secured kho-s3 over the best peer", *map(factor, ratios.values()), ""]] if ratios else []
     return ("".join(f"| {' | '.join(line)} |\n" for line in lines) +
             f"\nRates are in objects per second, and are the medians of {report['rounds']} rounds. The load generator\n"
             f"used at most {report['generator_cores']:.2f} cores. The machine had {report['machine']}.")
@@ -193,19 +223,19 @@ def main():
     parser.add_argument("--against", type=os.path.abspath)
     options = parser.parse_args()
     if options.against:
-        SYSTEMS["kho-other"] = ("the other build, secured", "kho-s3", lambda _: serve_kho(options.against + "/bin", True))
+        SYSTEMS["kho-other"] = ("the other build, secured", "kho-s3", lambda _: serve_secured_kho(options.against + "/bin"))
         options.only = [*options.only, "kho-other"]
     if options.rounds < 1 or options.seconds <= 0:
         parser.error("--rounds and --seconds must be above 0")
     for name in options.only:
         if not shutil.which(SYSTEMS[name][1]):
-            raise RuntimeError(f"{SYSTEMS[name][1]} is not on PATH; install it or micromamba, or use --only")
+            raise RuntimeError(f"{SYSTEMS[name][1]} is not on PATH; run tests/lib/install-deps --compare-s3, or use --only")
     ignore_configuration()
     rates, costs, cores_max = {name: {} for name in options.only}, {name: {} for name in options.only}, 0
     for round_number in range(1, options.rounds + 1):
         for name in options.only:
-            with SYSTEMS[name][2](options.bin) as (port, pids):
-                for case, rate, cost, cores in measure(options, port, pids):
+            with SYSTEMS[name][2](options.bin) as (scheme, port, pids):
+                for case, rate, cost, cores in measure(options, scheme, port, pids):
                     rates[name].setdefault(case, []).append(rate)
                     costs[name].setdefault(case, []).append(cost)
                     cores_max = max(cores_max, cores)
@@ -214,7 +244,8 @@ def main():
     medians = {name: {case: statistics.median(rates[name][case]) for case in rates[name]} for name in rates}
     costs = {name: {case: statistics.median(costs[name][case]) for case in costs[name]} for name in costs}
     peers = [medians[name] for name in medians if not name.startswith("kho")]
-    ratios = {case: rate / max(peer[case] for peer in peers) for case, rate in medians.get("kho", {}).items() if peers}
+    ours = medians.get("kho-secured", {})
+    ratios = {case: rate / max(peer[case] for peer in peers) for case, rate in ours.items() if peers}
     with scratch_directory() as directory:
         report = {"machine": describe_machine(directory), "rounds": options.rounds, "rates": rates,
                   "medians": medians, "cpu_ms_per_mib": costs, "generator_cores": cores_max, "result": ratios}

@@ -1,15 +1,13 @@
 /* s3_load.c: the load generator for all S3 servers in `bench/compare --s3`.
  *
- *      s3_load PORT KEY_ID TIME SIGNING_KEY put|get OBJECT_BYTES SECONDS COUNT...
+ *      s3_load http|https PORT KEY_ID TIME SIGNING_KEY put|get OBJECT_BYTES SECONDS COUNT...
  *
  * Each COUNT starts a thread with one connection and one request in flight. A thread puts new
  * objects, or gets random ones among the COUNT that it has put before, and checks every byte. Every
  * piece of every object is different, so a server can neither compress nor deduplicate them.
  * Requests have a Signature V4 for TIME. It does not cover their bodies, as is usual over HTTPS.
  * The output is each thread's number of requests, and the seconds until the last response. */
-#include <arpa/inet.h>
 #include <err.h>
-#include <netinet/tcp.h>
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -20,16 +18,22 @@
 #include <openssl/hmac.h>
 #include <openssl/sha.h>
 
+#include "bench/peers/generator/loopback.h"
 #include "bench/util/rng.h"
 #include "client/tools/ops/base/escape.h"
 
-enum { PIECE_BYTES = 256 << 10, THREADS_MAX = 64, TEXT_SIZE = 1024 };
+enum {
+    PIECE_BYTES = 256 << 10,
+    THREADS_MAX = 64,
+    TEXT_SIZE = 1024,
+    SMALL_REQUEST_BYTES = 16 << 10
+};
 #define SIGNED_HEADERS "host;x-amz-content-sha256;x-amz-date"
 #define SCOPE_FORMAT   "%.8s/us-east-1/s3/aws4_request"
 
 static struct {
     unsigned port;
-    bool puts;
+    bool puts, secure;
     uint64_t object_bytes;
     double end; /* when the threads stop sending requests, by seconds_now() */
     const char *key_id, *time;
@@ -38,7 +42,7 @@ static struct {
 
 struct worker {
     pthread_t thread;
-    int fd;
+    BIO *stream; /* a buffer in front of the connection */
     uint64_t number, stored, done;
     uint64_t piece[PIECE_BYTES / 8], received[PIECE_BYTES / 8];
 };
@@ -76,22 +80,22 @@ static void send_header(const struct worker *worker, uint64_t object)
                    "SignedHeaders=" SIGNED_HEADERS ", Signature=%s\r\n\r\n",
                    method, path, load.port, (unsigned long long)(load.puts ? load.object_bytes : 0),
                    load.time, load.key_id, load.time, hex);
-    require(send(worker->fd, text, (size_t)len, MSG_NOSIGNAL | (load.puts ? MSG_MORE : 0)) == len,
-            "cannot send a request");
+    require(BIO_write(worker->stream, text, len) == len, "cannot send a request");
 }
 
-/* Reads the header of a response, which must arrive at once, and checks its status and length. */
+/* Ends the request, reads the header of its response, and checks the status and the length. */
 static void receive_header(const struct worker *worker, uint64_t body_bytes)
 {
-    char text[4 * TEXT_SIZE];
-    ssize_t len = recv(worker->fd, text, sizeof text - 1, MSG_PEEK);
-    require(len > 0, "the server closed the connection");
-    text[len] = '\0';
-    const char *end = strstr(text, "\r\n\r\n"), *length = strcasestr(text, "\ncontent-length:");
-    require(end != NULL && strncmp(text, "HTTP/1.1 200", 12) == 0 && length != NULL &&
+    char text[4 * TEXT_SIZE] = "";
+    require(BIO_flush(worker->stream) == 1, "cannot send a request");
+    for (size_t len = 0; strstr(text, "\r\n\r\n") == NULL; len = strlen(text))
+        require(BIO_gets(worker->stream, text + len, (int)(sizeof text - len)) > 0,
+                "the server closed the connection");
+
+    const char *length = strcasestr(text, "\ncontent-length:");
+    require(strncmp(text, "HTTP/1.1 200", 12) == 0 && length != NULL &&
                 strtoull(strchr(length, ':') + 1, NULL, 10) == body_bytes,
             text);
-    require(recv(worker->fd, text, (size_t)(end + 4 - text), 0) > 0, "cannot read a response");
 }
 
 static void transfer_body(struct worker *worker, uint64_t object)
@@ -99,27 +103,29 @@ static void transfer_body(struct worker *worker, uint64_t object)
     for (uint64_t offset = 0; offset < load.object_bytes; offset += PIECE_BYTES) {
         size_t len = kho_min(load.object_bytes - offset, PIECE_BYTES);
         worker->piece[0] = object + offset;
-        ssize_t moved = load.puts ? send(worker->fd, worker->piece, len, MSG_NOSIGNAL)
-                                  : recv(worker->fd, worker->received, len, MSG_WAITALL);
-        require(moved == (ssize_t)len, "the server closed the connection in a body");
+        int moved = load.puts ? BIO_write(worker->stream, worker->piece, (int)len)
+                              : BIO_read(worker->stream, worker->received, (int)len);
+        require(moved == (int)len, "the server closed the connection in a body");
         require(load.puts || memcmp(worker->received, worker->piece, len) == 0,
                 "an object differs from what was written");
     }
+}
+
+static void worker_connect(struct worker *worker)
+{
+    /* A small request fits into the buffer, and so into one packet. Large pieces bypass it. */
+    BIO *buffer = BIO_new(BIO_f_buffer());
+    require(buffer != NULL && BIO_set_write_buffer_size(buffer, SMALL_REQUEST_BYTES) == 1,
+            "out of memory");
+    worker->stream = BIO_push(buffer, loopback_connect(load.port, load.secure));
 }
 
 static void *worker_main(void *arg)
 {
     struct worker *worker = arg;
     struct rng rng = rng_from_seed(worker->number);
-    const struct sockaddr_in address = {.sin_family = AF_INET,
-                                        .sin_port = htons((uint16_t)load.port),
-                                        .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     for (size_t i = 0; i < KHO_COUNT_OF(worker->piece); i++)
         worker->piece[i] = rng_next(&rng);
-
-    worker->fd = socket(AF_INET, SOCK_STREAM, 0);
-    require(connect(worker->fd, (const void *)&address, sizeof address) == 0, "cannot connect");
-    setsockopt(worker->fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
 
     do {
         uint64_t index = load.puts ? worker->done : rng_below(&rng, worker->stored);
@@ -132,28 +138,33 @@ static void *worker_main(void *arg)
             receive_header(worker, 0);
         worker->done++;
     } while (seconds_now() < load.end);
+    BIO_free_all(worker->stream);
     return NULL;
 }
 
 int main(int argc, char **argv)
 {
     static struct worker workers[THREADS_MAX];
-    size_t count = (size_t)argc - 8;
-    require(argc > 8 && count <= THREADS_MAX &&
-                hex_decode(argv[4], load.signing_key, sizeof load.signing_key),
+    size_t count = (size_t)argc - 9;
+    require(argc > 9 && count <= THREADS_MAX &&
+                hex_decode(argv[5], load.signing_key, sizeof load.signing_key),
             "this program is a part of bench/compare --s3");
 
-    load.port = (unsigned)strtoul(argv[1], NULL, 10);
-    load.key_id = argv[2];
-    load.time = argv[3];
-    load.puts = strcmp(argv[5], "put") == 0;
-    load.object_bytes = strtoull(argv[6], NULL, 10);
+    load.secure = strcmp(argv[1], "https") == 0;
+    load.port = (unsigned)strtoul(argv[2], NULL, 10);
+    load.key_id = argv[3];
+    load.time = argv[4];
+    load.puts = strcmp(argv[6], "put") == 0;
+    load.object_bytes = strtoull(argv[7], NULL, 10);
+
+    for (size_t i = 0; i < count; i++)
+        worker_connect(&workers[i]);
 
     double begin = seconds_now();
-    load.end = begin + strtod(argv[7], NULL);
+    load.end = begin + strtod(argv[8], NULL);
     for (size_t i = 0; i < count; i++) {
         workers[i].number = i;
-        workers[i].stored = strtoull(argv[8 + i], NULL, 10);
+        workers[i].stored = strtoull(argv[9 + i], NULL, 10);
         require(pthread_create(&workers[i].thread, NULL, worker_main, &workers[i]) == 0,
                 "cannot start a thread");
     }

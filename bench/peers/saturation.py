@@ -5,7 +5,9 @@ import mmap
 import os
 import random
 import statistics
+import tempfile
 import time
+import uuid
 from concurrent.futures import ThreadPoolExecutor
 
 from cluster import COPIES
@@ -23,39 +25,41 @@ LOADS = {
     "large_mb": (f"put {shape(32)} --value 1M --incompressible", "bandwidth"),
 }
 
-DISK_FILE_BYTES, DISK_WRITE_BYTES = 1536 * MIB, 4 * MIB
+DISK_FILE_BYTES, DISK_WRITE_BYTES = 256 * MIB, 4 * MIB  # A file has the size of a segment.
 DISK_WRITERS = (1, 3, 12)  # The fastest number counts.
 
 
-def _write_stripe(descriptor, first, step, seconds):
-    """Writes every `step`-th piece of the file, at least once and for at least `seconds`. Returns the bytes written."""
-    offsets = range(first * DISK_WRITE_BYTES, DISK_FILE_BYTES, step * DISK_WRITE_BYTES)
-    written, end = 0, time.monotonic() + seconds
+def _write_new_files(directory, content, end):
+    """Allocates one file after the other, and writes each piece once, until the time `end`. Returns the bytes written."""
+    written = 0
     with mmap.mmap(-1, DISK_WRITE_BYTES) as piece:  # Direct I/O needs aligned memory.
-        piece.write(random.randbytes(DISK_WRITE_BYTES))
+        piece.write(content)
         while written == 0 or time.monotonic() < end:
-            written += sum(os.pwrite(descriptor, piece, offset) for offset in offsets)
+            descriptor = os.open(os.path.join(directory, uuid.uuid4().hex), os.O_WRONLY | os.O_CREAT | os.O_DIRECT | os.O_DSYNC)
+            try:
+                os.posix_fallocate(descriptor, 0, DISK_FILE_BYTES)
+                for offset in range(0, DISK_FILE_BYTES, DISK_WRITE_BYTES):
+                    written += os.pwrite(descriptor, piece, offset)
+                    if time.monotonic() >= end:
+                        break
+            finally:
+                os.close(descriptor)
     return written
 
 
-def _write_rate(descriptor, writers, seconds):
+def _write_rate(directory, writers, seconds):
+    content = random.randbytes(DISK_WRITE_BYTES)
     began = time.monotonic()
     with ThreadPoolExecutor(writers) as pool:
-        written = sum(pool.map(lambda first: _write_stripe(descriptor, first, writers, seconds), range(writers)))
+        written = sum(pool.map(lambda _: _write_new_files(directory, content, began + seconds), range(writers)))
     return written / (time.monotonic() - began)
 
 
-def disk_mb_per_s(directory, seconds):
-    """Returns the highest rate of large, direct and synced writes. The file has been written before, which is the
-    best case for a file system."""
-    path = os.path.join(directory, "disk")
-    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_DIRECT | os.O_DSYNC, 0o600)
-    try:
-        _write_rate(descriptor, 1, 0)
-        return max(_write_rate(descriptor, writers, seconds / len(DISK_WRITERS)) for writers in DISK_WRITERS) / 1e6
-    finally:
-        os.close(descriptor)
-        os.unlink(path)
+def disk_mb_per_s(work, seconds):
+    """Returns the highest rate of large, direct and synced writes. They go to new space, like those of new nodes. Overwrites
+    can be much faster."""
+    with tempfile.TemporaryDirectory(dir=work) as directory:
+        return max(_write_rate(directory, writers, seconds / len(DISK_WRITERS)) for writers in DISK_WRITERS) / 1e6
 
 
 def measure_round(bench, kho):
@@ -67,7 +71,7 @@ def measure_round(bench, kho):
     # A put succeeds with two copies. Those that a lagging node has missed must not count as written.
     figures["large_mb"] *= min(1, runs["large_mb"]["stored"] / runs["large_mb"]["acknowledged"])
 
-    figures["disk_mb"] = disk_mb_per_s(bench.work, bench.options.seconds)
+    figures["disk_mb"] = disk_mb_per_s(bench.work, seconds)
     progress("saturated: " + ", ".join(f"{number(value)} {name}/s" for name, value in figures.items()))
     return figures
 

@@ -13,6 +13,8 @@ import time
 import urllib.request
 from pathlib import Path
 
+from script import run
+
 READY_SECONDS = 120
 _running = []
 
@@ -78,6 +80,12 @@ def wait_until(ready, what, processes):
             pass
         time.sleep(0.05)
     raise RuntimeError("%s: not ready within %d s" % (what, READY_SECONDS))
+
+
+def create_certificate(key, certificate, host="127.0.0.1"):
+    """Writes a new key, and a certificate for the host that is signed with it."""
+    run("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-noenc", "-subj", "/CN=bench",
+        "-addext", f"subjectAltName=IP:{host}", "-keyout", key, "-out", certificate)
 
 
 def written_bytes(path):

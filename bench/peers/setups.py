@@ -4,19 +4,25 @@ A set-up changes how the calls reach the peer, but never their size or their num
 has stages. Each stage adds each of its choices to the fastest set-up so far, and probes that briefly. A probe
 is noisy, so the fastest few are measured in every round, and the one with the highest median counts."""
 
+import functools
+import itertools
 import statistics
 from typing import NamedTuple
 
 FINALISTS = 2
 POOL_SIZES = (1, 2, 4, 8, 16, 32, 64)
+VALKEY_POOL_SIZES = (1, 2, 4, 16)
 
 
 class Setup(NamedTuple):
     options: str  # of the load generator
     words: str  # for the tables
 
-    def plus(self, choice):
+    def plus(self, choice: "Setup") -> "Setup":
         return Setup(f"{self.options} {choice.options}".strip(), ", ".join(filter(None, (self.words, choice.words))))
+
+
+type Stages = list[list[Setup]]
 
 
 def _pools(inflight):
@@ -30,7 +36,7 @@ def _pools(inflight):
             yield pool.plus(Setup("--chain yes", "pipelined, chained"))
 
 
-def postgresql_stages(inflight, batch, reads, workers=1, has_pgbouncer=False):
+def postgresql_stages(inflight: int, batch: int, reads: bool, workers: int = 1, has_pgbouncer: bool = False) -> Stages:
     """Returns the stages for PostgreSQL, if each of the workers has `inflight` calls in flight. postgresql/main.c
     describes the options."""
     stages = [list(_pools(inflight)) if workers == 1 else [Setup(f"--connections {inflight}", f"{workers} threads")]]
@@ -49,6 +55,27 @@ def postgresql_stages(inflight, batch, reads, workers=1, has_pgbouncer=False):
     if has_pgbouncer and workers > 1:
         stages.append([Setup(f"--pgbouncer {size}", f"pgbouncer with {size} sessions") for size in (workers // 4, workers)])
     return stages
+
+
+def valkey_stages(inflight: int, replicates: bool, workers: int = 1) -> Stages:
+    """Returns the stages for Valkey. `replicates` says whether the calls wait for a replica."""
+    sizes = [size for size in VALKEY_POOL_SIZES if size <= inflight]
+    pools = [pool for pool in _pools(inflight) if pool.options in [f"--connections {size}" for size in sizes]]
+    if workers > 1:
+        pools = [Setup(f"--connections {inflight}", f"{workers} threads")]
+    if not replicates:
+        return [pools]
+
+    # WAITAOF alone is fast only if other connections are busy too. valkey/session.h has the reason.
+    busy = [pool for size, pool in zip(sizes, pools) if size * workers > 2]
+    return [[*(pool.plus(Setup("--wait yes", "`WAIT` first")) for pool in pools), *busy]]
+
+
+def select(stages, options):
+    """Returns the set-ups that the stages can yield, and whose options are among these."""
+    first, *later = stages
+    combinations = itertools.product(first, *([Setup("", ""), *choices] for choices in later))
+    return [setup for choices in combinations if (setup := functools.reduce(Setup.plus, choices)).options in options]
 
 
 def search(stages, probe):

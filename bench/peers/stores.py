@@ -1,5 +1,5 @@
-"""Runs the peers that read by key: PostgreSQL, Cassandra, etcd and Redis. All listen on free loopback
-ports and keep their files in a private directory, so they never meet a server of the system."""
+"""Runs the peers that read by key: PostgreSQL, Cassandra, etcd, Redis and Valkey. All listen on free
+loopback ports and keep their files in a private directory, so they never meet a server of the system."""
 
 import contextlib
 import json
@@ -7,19 +7,30 @@ import os
 import pwd
 import re
 import secrets
+import shutil
 import subprocess
 import threading
+from pathlib import Path
 
 import servers
-from cluster import COPIES, HOST, Cluster
+from cluster import COPIES, HOST, SUSPENSION_MS_MAX, Cluster
 from script import run
+
+DATABASES = Path(os.environ.get("KHO_BENCH_DATABASES", "/nonexistent"))  # See bench/compare.
+
+
+def _installed(name):
+    """Returns the program that install-deps has fetched, or else the one in PATH."""
+    return shutil.which(name, path=DATABASES / "bin") or shutil.which(name) or name
 
 
 class PostgreSQL(Cluster):
     """A primary, which is the first replica, and two standbys."""
 
-    profile, program, generator_tools = "postgresql", "postgres", ("postgresql_load",)
+    profile, program, generator = "postgresql", _installed("postgres"), "postgresql_load"
+    generator_tools = (generator,)
     data_files = "server?/base/*/*"
+    PASSWORD = secrets.token_hex(16)  # Clusters that run side by side share the environment.
     SSL_MODE = "disable"
     SETTINGS = {
         "listen_addresses": HOST,
@@ -50,8 +61,7 @@ class PostgreSQL(Cluster):
         super().__init__(directory, bin_dir)
         for name in [name for name in os.environ if name.startswith("PG")]:  # They may name a real server.
             del os.environ[name]
-        os.environ.update(PGHOST=HOST, PGDATABASE="postgres", PGUSER="bench", PGPASSWORD=secrets.token_hex(16),
-                          PGSSLMODE=self.SSL_MODE)
+        os.environ.update(PGHOST=HOST, PGDATABASE="postgres", PGUSER="bench", PGPASSWORD=self.PASSWORD, PGSSLMODE=self.SSL_MODE)
         for name in "PGSSLCERT", "PGSSLROOTCERT":  # The standbys may be unable to read this user's home directory.
             os.environ[name] = str(self.directory / "none")
         self.ports = {}  # by process
@@ -60,11 +70,16 @@ class PostgreSQL(Cluster):
             nobody = pwd.getpwnam("nobody")
             self.account = {"user": nobody.pw_uid, "group": nobody.pw_gid, "extra_groups": []}
 
-    def _build_generator(self):
-        generator = self.bin_dir / "postgresql_load"
-        if not generator.exists():
-            raise RuntimeError(f"{generator} was not built, because libpq 14 or later is missing; install libpq-dev")
-        return [generator]
+    def _reachable_programs(self):
+        """Returns the directory of the server's programs. If its user cannot reach them, as under /root, this copies them."""
+        programs = Path(self.program).resolve().parent
+        if not self.account or subprocess.run(["test", "-x", programs / "postgres"], check=False, **self.account).returncode == 0:
+            return programs
+        copy = self.directory.parent / "postgresql"
+        if not copy.exists():
+            shutil.copytree(DATABASES, copy, symlinks=True)
+            run("chmod", "-R", "a+rX", copy)
+        return copy / "bin"
 
     def _start_servers(self):
         if self.account:
@@ -72,28 +87,29 @@ class PostgreSQL(Cluster):
                 path.chmod(0o711)
             os.chown(self.data, self.account["user"], self.account["group"])
         self.data.chmod(0o700)
+        programs = self._reachable_programs()
         run("sh", "-ec", """
             cd "$0" || { echo "the user $(id -un) cannot enter $0; set TMPDIR to a public directory" >&2; exit 1; }
             echo "$PGPASSWORD" >password
-            initdb --no-sync --no-locale --auth md5 --username "$PGUSER" --pwfile password server0
+            "$1/initdb" --no-sync --no-locale --auth md5 --username "$PGUSER" --pwfile password server0
             openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -subj /CN=bench \\
                 -keyout server0/server.key -out server0/server.crt
-            for standby in server1 server2; do cp -a server0 $standby; touch $standby/standby.signal; done
-            """, self.data, **self.account)
-        ports = servers.free_ports(COPIES)
+            for number in $(seq "$2"); do cp -a server0 server$number; touch server$number/standby.signal; done
+            """, self.data, programs, self.copies - 1, **self.account)
+        ports = servers.free_ports(self.copies)
         # A standby follows whichever server is the primary.
-        primary = f"host={','.join([HOST] * COPIES)} port={','.join(map(str, ports))} target_session_attrs=primary"
+        primary = f"host={','.join([HOST] * self.copies)} port={','.join(map(str, ports))} target_session_attrs=primary"
         for number, port in enumerate(ports):
             name = f"server{number}"
             settings = {**self.SETTINGS, "port": port, "cluster_name": name, "primary_conninfo": primary}
-            argv = ["postgres", "-D", self.data / name, *(f"--{key}={value}" for key, value in settings.items())]
+            argv = [programs / "postgres", "-D", self.data / name, *(f"--{key}={value}" for key, value in settings.items())]
             self.replicas.append(self._start(name, argv, cwd="/", **self.account))
         self.ports = dict(zip(self.replicas, ports))
         self.at = ",".join(f"{HOST}:{port}" for port in ports)
         self._wait_for_standbys()
 
     def _query(self, server, sql):
-        return run("psql", "--no-psqlrc", "--tuples-only", "--no-align", "--port", self.ports[server],
+        return run(_installed("psql"), "--no-psqlrc", "--tuples-only", "--no-align", "--port", self.ports[server],
                    "--command", sql).decode().strip()
 
     def _wait_for_standbys(self):
@@ -132,9 +148,14 @@ class PostgreSQL(Cluster):
     def _measure_and_delete(self, old_sizes, deferred_bytes):
         self._wait_for_standbys()
         growth = super()._measure_and_delete(old_sizes, deferred_bytes)
-        for server in self.replicas:  # A checkpoint frees the WAL files for reuse.
-            self._query(server, "CHECKPOINT")
+
+        # A checkpoint frees the WAL files for reuse. A standby can make one only after it has replayed the primary's.
+        if growth > 0:
+            primary, *standbys = self.replicas
+            self._query(primary, "CHECKPOINT")
             self._wait_for_standbys()
+            for standby in standbys:
+                self._query(standby, "CHECKPOINT")
         return growth
 
 
@@ -178,6 +199,13 @@ class SecuredPostgreSQL(PostgreSQL):
         for file in (path, users) if self.account else ():
             os.chown(file, self.account["user"], self.account["group"])
         return path
+
+
+class LonePostgreSQL(SecuredPostgreSQL):
+    """A primary without standbys."""
+
+    copies = 1
+    SETTINGS = {**SecuredPostgreSQL.SETTINGS, "synchronous_standby_names": ""}
 
 
 class UncachedPostgreSQL(SecuredPostgreSQL):
@@ -299,22 +327,56 @@ class Redis(Cluster):
 
     profile, store, program = "redis", "RedisStore", "redis-server"
     data_files, single_use = "redis?/appendonlydir/*", True
+    # A new replica confirms writes without a sync until it has rewritten its log.
+    READY = {"master_link_status:up", "aof_rewrites:1", "aof_rewrite_in_progress:0"}
 
     def _start_servers(self):
-        ports = servers.free_ports(COPIES)
+        ports = servers.free_ports(self.copies)
         for number, port in enumerate(ports):
             (directory := self.data / f"redis{number}").mkdir()
             self.replicas.append(self._start(directory.name, [
-                "redis-server", "--bind", HOST, "--port", port, "--dir", directory, "--appendonly", "yes",
+                self.program, "--bind", HOST, *self._settings(port), "--dir", directory, "--appendonly", "yes",
                 "--appendfsync", "always", "--save", "", "--auto-aof-rewrite-percentage", 0, "--repl-diskless-sync", "no",
                 *(["--replicaof", HOST, ports[0]] if number > 0 else [])]))
             self._wait_for_ports([port])
-        self._wait_until(lambda: self._is_durable(ports))
+        self._wait_until(lambda: all(map(self._is_ready, ports[1:])))
         self.at = f"{HOST}:{ports[0]}"
 
-    @staticmethod
-    def _is_durable(ports):
-        """A new replica confirms writes without a sync until it has rewritten its log."""
-        states = [run("redis-cli", "-h", HOST, "-p", port, "INFO").decode().split() for port in ports[1:]]
-        wanted = {"master_link_status:up", "aof_rewrites:1", "aof_rewrite_in_progress:0"}
-        return all(wanted <= set(state) for state in states)
+    def _settings(self, port):
+        return ["--port", port]
+
+    def _command_line(self):
+        return ["redis-cli"]
+
+    def _is_ready(self, port):
+        return self.READY <= set(run(*self._command_line(), "-h", HOST, "-p", port, "INFO").decode().split())
+
+
+class Valkey(Redis):
+    """The same with TLS, also between the servers. A put is acknowledged after WAITAOF, when the primary and one replica have
+    synced it. Unlike kho, the servers neither authenticate their clients, nor audit, nor encrypt their files."""
+
+    profile, store, program, generator = "valkey", "", _installed("valkey-server"), "valkey_load"
+    single_use = False
+    READY = {"master_link_status:up"}  # WAITAOF counts a replica only once that has synced.
+
+    def _start_servers(self):
+        servers.create_certificate(self.data / "valkey.key", self.data / "valkey.crt")
+        super()._start_servers()
+        self.at += f" --replicas {self.copies - 1}"
+
+    def _settings(self, port):
+        certificate = self.data / "valkey.crt"
+        return ["--port", 0, "--tls-port", port, "--tls-key-file", self.data / "valkey.key", "--tls-cert-file", certificate,
+                "--tls-ca-cert-file", certificate, "--tls-auth-clients", "no", "--tls-replication", "yes",
+                # A replica must stay connected if it lags or has been suspended.
+                "--client-output-buffer-limit", "replica 0 0 0", "--repl-timeout", SUSPENSION_MS_MAX // 1000]
+
+    def _command_line(self):
+        return [_installed("valkey-cli"), "--tls", "--cacert", self.data / "valkey.crt"]
+
+
+class LoneValkey(Valkey):
+    """A primary without replicas."""
+
+    copies = 1

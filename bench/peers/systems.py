@@ -53,7 +53,7 @@ class System:
         return f"{self.label}, {self.variants[case]}" if case in self.variants else self.label
 
 
-def shape(inflight, batch=1):
+def shape(inflight: int, batch: int = 1) -> str:
     return f"--inflight {inflight} --batch {batch}"
 
 

@@ -14,8 +14,8 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
 
 /**
  * A topic in Kafka with one partition, whose replicas each call fsync before they confirm a batch.
- * An entry is one record with its key. An option whose name contains a dot is a setting of the
- * producer.
+ * An entry is one of Kafka's records. Its key is that of the entry's first record, and its value is
+ * the rest. An option whose name contains a dot is a setting of the producer.
  */
 final class KafkaStore implements Store {
     /** The leader is always broker 2, so that its code stays compiled. Broker 1 is the controller. */
@@ -23,6 +23,7 @@ final class KafkaStore implements Store {
     private static final Duration READ_TIMEOUT = Duration.ofSeconds(20);
 
     private final Records records;
+    private final int batch;
     private final String topic = "records-" + System.nanoTime();
     private final TopicPartition partition = new TopicPartition(topic, 0);
     private final Admin admin;
@@ -31,8 +32,14 @@ final class KafkaStore implements Store {
 
     KafkaStore(Records records, Options options) throws Exception {
         this.records = records;
-        Map<String, Object> client = Map.of(
-                "bootstrap.servers", options.text("at"), "enable.metrics.push", false, "retry.backoff.ms", 20);
+        batch = options.batch();
+        Map<String, Object> client = new HashMap<>(Map.of(
+                "bootstrap.servers", options.text("at"), "enable.metrics.push", false, "retry.backoff.ms", 20));
+        // With --trust, the clients use TLS, and accept only the certificate in that file.
+        if (options.text("trust") != null) {
+            client.putAll(Map.of("security.protocol", "SSL", "ssl.truststore.type", "PEM",
+                    "ssl.truststore.location", options.text("trust")));
+        }
         admin = Admin.create(client);
         NewTopic settings = new NewTopic(topic, Map.of(0, REPLICAS))
                 .configs(Map.of("flush.messages", "1", "min.insync.replicas", "2"));
@@ -62,8 +69,11 @@ final class KafkaStore implements Store {
     @Override
     public void write(long number, Callback callback) {
         byte[] key = new byte[Records.KEY_BYTES];
-        byte[] value = new byte[Records.VALUE_BYTES];
+        byte[] value = new byte[batch * Records.BYTES - Records.KEY_BYTES];
         records.copy(number, key, 0, value, 0);
+        for (int i = 1; i < batch; i++) {
+            records.copy(number + i, value, i * Records.BYTES - Records.KEY_BYTES, value, i * Records.BYTES);
+        }
         producer.send(new ProducerRecord<>(topic, partition.partition(), key, value),
                 (metadata, error) -> callback.completed(metadata.offset(), error));
     }

@@ -15,8 +15,6 @@
 
 #include <internal/base/clock.h>
 
-#include "bench/util/rng.h"
-
 enum { EVENTS_MAX = 64, WAIT_MS = 10, RECONNECT_DELAY_US = 2000 };
 
 /* The names of the prepared statements. Those that control transactions are also their texts. */
@@ -25,7 +23,8 @@ static const char CALL[] = "call", BEGIN[] = "BEGIN", COMMIT[] = "COMMIT",
 
 struct call {
     double began; /* by seconds_now() */
-    uint64_t numbers[STATEMENT_BATCH_MAX];
+    size_t count;
+    uint64_t numbers[PEER_BATCH_MAX];
 };
 
 struct connection {
@@ -37,23 +36,15 @@ struct connection {
 
 struct pool {
     struct pool_options options;
+    size_t connection_count;
     size_t depth; /* calls in flight per connection */
     struct connection *connections;
     int epoll;
-    struct rng rng;
-    struct key_choice keys;
+    struct peer_keys keys;
     bool draining;
     bool has_unsent; /* A connection may have calls to send, although epoll will not report it. */
     struct histogram *latencies; /* borrowed during pool_run() and pool_drain() */
 };
-
-static void *allocate(size_t count, size_t size)
-{
-    void *memory = calloc(count, size);
-    if (memory == NULL)
-        errx(1, "out of memory");
-    return memory;
-}
 
 static struct call *call_at(const struct pool *pool, struct connection *connection, uint64_t index)
 {
@@ -121,25 +112,42 @@ static void reconnect(struct pool *pool, struct connection *connection)
 
 /* --- Sending ---------------------------------------------------------------------------------- */
 
+static int compare_numbers(const void *a, const void *b)
+{
+    uint64_t left = *(const uint64_t *)a, right = *(const uint64_t *)b;
+    return (left > right) - (left < right);
+}
+
+/* PostgreSQL refuses a statement that updates a row twice, and transactions deadlock unless they
+ * lock their rows in one order. The records that are left out still count as put. */
+static void sort_and_deduplicate(struct call *call)
+{
+    qsort(call->numbers, call->count, sizeof *call->numbers, compare_numbers);
+    size_t distinct = 1;
+    for (size_t i = 1; i < call->count; i++) {
+        if (call->numbers[i] != call->numbers[distinct - 1])
+            call->numbers[distinct++] = call->numbers[i];
+    }
+    call->count = distinct;
+}
+
 static void start_calls(struct pool *pool, struct connection *connection)
 {
-    const struct pool_options *options = &pool->options;
     while (!pool->draining && connection->started - connection->completed < pool->depth) {
         struct call *call = call_at(pool, connection, connection->started++);
         call->began = seconds_now();
-        uint64_t first = atomic_fetch_add(options->started_records, options->statement.batch);
-        for (size_t i = 0; i < options->statement.batch; i++) {
-            call->numbers[i] = options->statement.kind == STATEMENT_GET
-                                   ? key_choice_draw(&pool->keys, &pool->rng)
-                                   : (first + i) % options->records;
-        }
+        call->count = pool->options.statement.batch;
+        peer_keys_draw(&pool->keys, call->numbers);
+        if (pool->keys.load->written != NULL)
+            sort_and_deduplicate(call);
     }
 }
 
 static bool send_next_call(struct pool *pool, struct connection *connection)
 {
     const struct call *call = call_at(pool, connection, connection->sent++);
-    return statement_send(&pool->options.statement, connection->session, CALL, call->numbers);
+    return statement_send(&pool->options.statement, connection->session, CALL, call->numbers,
+                          call->count);
 }
 
 static bool send_command(PGconn *session, const char *name)
@@ -265,7 +273,7 @@ static void serve_connections(struct pool *pool)
 {
     if (pool->has_unsent) {
         pool->has_unsent = false;
-        for (size_t i = 0; i < pool->options.connections; i++)
+        for (size_t i = 0; i < pool->connection_count; i++)
             refill(pool, &pool->connections[i]);
     }
 
@@ -282,25 +290,23 @@ static void serve_connections(struct pool *pool)
     }
 }
 
-struct pool *pool_create(const struct pool_options *options)
+struct pool *pool_create(struct peer_load *load, const struct pool_options *options)
 {
-    struct pool *pool = allocate(1, sizeof *pool);
+    struct pool *pool = peer_allocate(1, sizeof *pool);
     pool->options = *options;
     pool->has_unsent = true;
-    pool->depth = options->inflight / options->connections;
-    pool->connections = allocate(options->connections, sizeof *pool->connections);
-
-    /* A table can serve several runs, which must not ask for the same records in the same order. */
-    pool->rng = rng_from_seed((uint64_t)(seconds_now() * 1e6));
-    key_choice_init(&pool->keys, options->distribution, options->records);
+    pool->connection_count = load->connections;
+    pool->depth = load->inflight / load->connections;
+    pool->connections = peer_allocate(load->connections, sizeof *pool->connections);
+    peer_keys_init(&pool->keys, load);
 
     pool->epoll = epoll_create1(EPOLL_CLOEXEC);
     if (pool->epoll < 0)
         err(1, "cannot create an epoll instance");
 
-    for (size_t i = 0; i < options->connections; i++) {
+    for (size_t i = 0; i < load->connections; i++) {
         struct connection *connection = &pool->connections[i];
-        connection->calls = allocate(pool->depth, sizeof *connection->calls);
+        connection->calls = peer_allocate(pool->depth, sizeof *connection->calls);
         if (!try_to_connect(pool, connection))
             reconnect(pool, connection);
     }
@@ -309,7 +315,7 @@ struct pool *pool_create(const struct pool_options *options)
 
 void pool_destroy(struct pool *pool)
 {
-    for (size_t i = 0; i < pool->options.connections; i++) {
+    for (size_t i = 0; i < pool->connection_count; i++) {
         PQfinish(pool->connections[i].session);
         free(pool->connections[i].calls);
     }
@@ -330,7 +336,7 @@ void pool_drain(struct pool *pool, struct histogram *latencies)
 {
     pool->latencies = latencies;
     pool->draining = true;
-    for (size_t i = 0; i < pool->options.connections; i++) {
+    for (size_t i = 0; i < pool->connection_count; i++) {
         while (pool->connections[i].completed < pool->connections[i].started)
             serve_connections(pool);
     }

@@ -6,22 +6,12 @@
 #ifndef KHO_BENCH_PEERS_POSTGRESQL_POOL_H
 #define KHO_BENCH_PEERS_POSTGRESQL_POOL_H
 
-#include <stdatomic.h>
-
-#include "bench/data/key_choice.h"
+#include "bench/peers/generator/peer.h"
 #include "bench/peers/postgresql/statement.h"
-#include "bench/util/histogram.h"
 
 struct pool_options {
     const char *uri; /* of the primary, with the settings of its sessions; borrowed */
     struct statement statement;
-    size_t connections;
-    size_t inflight;  /* a multiple of `connections` */
-    uint64_t records; /* Gets choose at random among this many. Puts write them in a cycle. */
-    enum key_choice_kind distribution; /* of the gets */
-    /* The number of records in all calls that have started. Pools that write to the same table
-     * share it, so that their keys form one sequence. It is borrowed. */
-    _Atomic uint64_t *started_records;
     /* Calls that are sent together end with COMMIT AND CHAIN instead of a Sync message each. The
      * server then sends their responses together too. */
     bool chain;
@@ -29,19 +19,15 @@ struct pool_options {
     bool retry;     /* A connection that fails is opened again, and repeats its calls. */
 };
 
-struct pool;
-
 /* Prepares the call in each of the `sessions` that pgbouncer keeps with the server. */
 void pool_prepare_pooler(const struct pool_options *options, size_t sessions);
 
 /* Opens the connections, and prepares the statements. The table must exist. */
-struct pool *pool_create(const struct pool_options *options);
+struct pool *pool_create(struct peer_load *load, const struct pool_options *options);
 void pool_destroy(struct pool *pool);
 
-/* Keeps the calls in flight for this long, and adds the latency of each completed call to the
- * histogram, in microseconds. A repeated call counts from its first attempt. */
+/* These are the functions of struct peer. A repeated call counts from its first attempt. */
 void pool_run(struct pool *pool, double seconds, struct histogram *latencies);
-/* Does the same without starting further calls, until all have completed. */
 void pool_drain(struct pool *pool, struct histogram *latencies);
 
 #endif

@@ -13,13 +13,13 @@ enum { NUMBER_BYTES = 4, ARRAY_HEADER_BYTES = 5 * NUMBER_BYTES, BYTEA_OID = 17, 
 
 struct array {
     size_t len;
-    char bytes[ARRAY_HEADER_BYTES + STATEMENT_BATCH_MAX * (NUMBER_BYTES + RECORD_VALUE_BYTES)];
+    char bytes[ARRAY_HEADER_BYTES + PEER_BATCH_MAX * (NUMBER_BYTES + PEER_VALUE_BYTES)];
 };
 
 struct parameters {
     int count;
-    const char *values[2 * STATEMENT_BATCH_MAX];
-    int lengths[2 * STATEMENT_BATCH_MAX], formats[2 * STATEMENT_BATCH_MAX];
+    const char *values[2 * PEER_BATCH_MAX];
+    int lengths[2 * PEER_BATCH_MAX], formats[2 * PEER_BATCH_MAX];
 };
 
 static void write_get(const struct statement *statement, FILE *text)
@@ -100,24 +100,24 @@ static void parameters_add(struct parameters *parameters, const char *bytes, siz
 }
 
 bool statement_send(const struct statement *statement, PGconn *connection, const char *name,
-                    const uint64_t *numbers)
+                    const uint64_t *numbers, size_t count)
 {
     /* libpq copies these, so all calls of a thread can share them. */
     static _Thread_local struct array keys, values;
     static _Thread_local struct parameters parameters;
     bool puts = statement->kind != STATEMENT_GET;
-    array_start(&keys, statement->batch);
-    array_start(&values, statement->batch);
+    array_start(&keys, count);
+    array_start(&values, count);
     parameters.count = 0;
 
-    for (size_t i = 0; i < statement->batch; i++) {
+    for (size_t i = 0; i < count; i++) {
         char *key = array_add(&keys, VALUE_KEY);
         value_key(numbers[i], key);
         parameters_add(&parameters, key, VALUE_KEY);
         if (puts) {
-            char *value = array_add(&values, RECORD_VALUE_BYTES);
+            char *value = array_add(&values, PEER_VALUE_BYTES);
             value_generate(statement->values, numbers[i], 0, value);
-            parameters_add(&parameters, value, RECORD_VALUE_BYTES);
+            parameters_add(&parameters, value, PEER_VALUE_BYTES);
         }
     }
 

@@ -7,9 +7,7 @@
 
 #include <libpq-fe.h>
 
-#include "bench/data/value.h"
-
-enum { RECORD_VALUE_BYTES = 300, STATEMENT_BATCH_MAX = 1024 };
+#include "bench/peers/generator/peer.h"
 
 enum statement_kind {
     STATEMENT_GET,
@@ -18,18 +16,18 @@ enum statement_kind {
 };
 
 struct statement {
-    const struct values *values; /* borrowed; each value has RECORD_VALUE_BYTES */
+    const struct values *values; /* borrowed; each value has PEER_VALUE_BYTES */
     enum statement_kind kind;
-    size_t batch; /* records per call, from 1 to STATEMENT_BATCH_MAX */
+    size_t batch; /* records per call, from 1 to PEER_BATCH_MAX */
     bool arrays;  /* The parameters are an array per column, instead of each key and each value. */
 };
 
 /* Returns the SQL text, which the caller frees. */
 char *statement_text(const struct statement *statement);
-/* Queues a call for the `batch` records in `numbers`. The connection has prepared the text under
- * `name`. Returns false if the connection has failed. */
+/* Queues a call for the `count` records in `numbers`. Only arrays can have fewer than `batch`. The
+ * connection has prepared the text under `name`. Returns false if the connection has failed. */
 bool statement_send(const struct statement *statement, PGconn *connection, const char *name,
-                    const uint64_t *numbers);
+                    const uint64_t *numbers, size_t count);
 
 /* Checks that a result's rows of keys and values have each of these records, byte for byte. */
 void statement_check_rows(const struct values *values, const PGresult *result,

@@ -7,11 +7,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include <internal/base/base.h>
-
 #include "bench/peers/postgresql/statement.h"
 
-enum { SAMPLE_RECORDS = 2048, BINARY = 1 };
+enum { BINARY = 1 };
 
 /* A row in the binary format of COPY. The numbers are big-endian. */
 struct __attribute__((packed)) copy_row {
@@ -19,7 +17,7 @@ struct __attribute__((packed)) copy_row {
     uint32_t key_len;
     char key[VALUE_KEY];
     uint32_t value_len;
-    char value[RECORD_VALUE_BYTES];
+    char value[PEER_VALUE_BYTES];
 };
 
 /* The signature of that format, its flags, and the length of its header's extension. */
@@ -52,7 +50,7 @@ static void copy_records(PGconn *session, const struct values *values, uint64_t 
 
     /* If a write fails, the result of the whole statement reports that. */
     struct copy_row row = {
-        .columns = htons(2), .key_len = htonl(VALUE_KEY), .value_len = htonl(RECORD_VALUE_BYTES)};
+        .columns = htons(2), .key_len = htonl(VALUE_KEY), .value_len = htonl(PEER_VALUE_BYTES)};
     PQputCopyData(session, copy_header, sizeof copy_header);
     for (uint64_t number = 0; number < count; number++) {
         value_key(number, row.key);
@@ -86,21 +84,17 @@ void table_drop(const char *uri)
     PQfinish(session);
 }
 
-size_t table_check(const char *uri, const struct values *values, uint64_t count)
+void table_check(const char *uri, const struct values *values, uint64_t expected,
+                 const uint64_t *numbers, size_t sampled)
 {
     PGconn *session = connect_to(uri);
     PGresult *result =
         expect(session, PQexec(session, "SELECT count(*) FROM records"), PGRES_TUPLES_OK);
     uint64_t stored = strtoull(PQgetvalue(result, 0, 0), NULL, 10);
     PQclear(result);
-    if (stored != count)
+    if (stored != expected)
         errx(1, "the table has %" PRIu64 " records, but %" PRIu64 " were acknowledged", stored,
-             count);
-
-    uint64_t numbers[SAMPLE_RECORDS];
-    size_t sampled = kho_min(count, SAMPLE_RECORDS);
-    for (size_t i = 0; i < sampled; i++)
-        numbers[i] = count - 1 - i;
+             expected);
 
     char text[80];
     snprintf(text, sizeof text, "SELECT key, value FROM records ORDER BY key DESC LIMIT %zu",
@@ -111,5 +105,4 @@ size_t table_check(const char *uri, const struct values *values, uint64_t count)
     PQclear(result);
 
     PQfinish(session);
-    return sampled;
 }

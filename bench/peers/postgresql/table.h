@@ -10,8 +10,9 @@
 void table_create(const char *uri, const struct values *values, uint64_t count);
 void table_drop(const char *uri);
 
-/* Checks that the table has `count` records, and compares the last ones byte for byte. Returns how
- * many it has compared. */
-size_t table_check(const char *uri, const struct values *values, uint64_t count);
+/* Checks that the table has `expected` records, and that the last `sampled` ones are those in
+ * `numbers`, byte for byte. */
+void table_check(const char *uri, const struct values *values, uint64_t expected,
+                 const uint64_t *numbers, size_t sampled);
 
 #endif

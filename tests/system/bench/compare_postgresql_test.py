@@ -54,6 +54,13 @@ def test_each_call_is_one_transaction_on_the_chosen_pool(sql, batch, connections
         assert sql(f"SELECT count(*) FROM pg_stat_activity WHERE application_name = '{name}'") == str(connections)
 
 
+def test_batches_of_popular_keys_neither_repeat_a_row_nor_deadlock(sql):
+    with generator("--inflight 4 --batch 64 --arrays yes --keys 100000 --distribution skewed --warmup 0 --seconds 0.2") as process:
+        assert process.stdout.readline() == "end\n", process.stderr.read()
+        rows = json.loads(process.stdout.readline())
+        assert 0 < rows["read_back"] <= int(sql("SELECT count(*) FROM records")) < rows["stored"]
+
+
 @pytest.mark.parametrize("setup", ["--batch 1", "--batch 4 --arrays yes --chain yes", "--clients 2 --distribution skewed"])
 @pytest.mark.parametrize("damage, message", [
     ("DELETE FROM records", "a record is missing"),

@@ -92,27 +92,33 @@ def test_guides_and_chart_are_made_from_the_published_figures(tree):
 
 
 def test_guides_get_the_matched_figures_and_claim_no_win_over_a_cold_peer(tree):
-    cases = {name: {"title": name, "peer_label": "PostgreSQL with TLS", "setup": "2 connections", "probes": {"a": 1, "b": 2},
-                    "kho": 200, "peer": rate, "compiler_cores": cores, "ratios": [200 / rate]}
-             for name, rate, cores in [("put.single", 25, 0), ("get.single", 400, 0), ("get", 210, 0), ("append", 600, 0),
-                                       ("overwrite", 100, 0), ("append.packed", 100, 0.5), ("get.workers", 600, 0)]}
+    def peer(rate, cores=0):
+        return {"setup": "2 connections", "options": "a", "rate": rate, "compiler_cores": cores,
+                "rounds": {"a": [rate], "b": [1]}, "probes": {"a": 1, "b": 2}}
+
+    cases = {name: {"title": name, "kho": 200, "rounds": [200], "peers": peers} for name, peers in {
+        "put.single": {"PostgreSQL": peer(10), "Valkey": peer(25)}, "get.single": {"PostgreSQL": peer(100), "Valkey": peer(400)},
+        "get": {"PostgreSQL": peer(210), "Valkey": peer(20)}, "append": {"Kafka": peer(600)}, "overwrite": {"PostgreSQL": peer(100)},
+        "append.packed": {"BookKeeper": peer(100, 0.5)}}.items()}
     saturated = {"puts": 1234, "gets": 5678, "large_mb": 30, "disk_mb": 100, "disk_share": 0.9, "rounds": {"disk_share": [0.9]}}
     (tree / "bench/report/matched.json").write_text(json.dumps({
-        "date": "2026-01-01", "commit": "c0ffee", "machine": "an abacus, wood", "rounds": 5, "seconds": 7,
-        "versions": {"PostgreSQL with TLS": "1"}, "cases": cases, "saturated": saturated}))
-    readme, guide = update_docs(tree)
+        "date": "2026-01-01", "commit": "c0ffee", "machine": "an abacus, wood", "rounds": 5, "seconds": 7, "minutes": 3,
+        "versions": {"PostgreSQL": "1.2", "Valkey": "3", "Kafka": "4"}, "cases": cases, "saturated": saturated}))
+    readme, guide = (" ".join(text.split()) for text in update_docs(tree))
 
-    # The README leaves out a minor case that kho wins, and the unequal one. It shows a minor case that kho loses.
-    assert re.findall(r"\| (.*) \| PostgreSQL(.*) \| (.*) \|", readme) == [
-        ("put.single", "", "8.0× faster"), ("get.single", "", "**2.0× slower**"), ("get", "", "about as fast"),
-        ("append.packed", " (still compiling)", "–"), ("get.workers", "", "**3.0× slower**")]
-    assert "1,230 puts or 5,680 cached gets" in " ".join(readme.split()) and "shared an abacus and" in " ".join(readme.split())
-    assert "5 rounds of 7 s, measured on 2026-01-01 with kho at commit c0ffee" in " ".join(guide.split())
-    assert guide.index("| append | 200 | 600 | PostgreSQL: 2 connections | 2 | 0.33× |") < guide.index("### An overload")
+    # The README compares with the best peer. It leaves out a minor case that kho wins, and shows those that kho loses.
+    assert re.findall(r"\| ([a-z.]+) \| ([^|]+) \| ([^|]+) \|", readme) == [
+        ("put.single", "Valkey", "8.0× faster"), ("get.single", "Valkey", "**2.0× slower**"), ("get", "PostgreSQL", "about as fast"),
+        ("append", "Kafka", "**3.0× slower**"), ("append.packed", "BookKeeper (still compiling)", "–")]
+    assert "1,230 puts or 5,680 cached gets" in readme and "shared an abacus and" in readme
+    assert "with PostgreSQL 1.2, Valkey 3 and Kafka 4." in readme
+    assert "5 rounds of 7 s, measured on 2026-01-01 with kho at commit c0ffee" in guide and "had `--minutes 3`" in guide
+    assert "new space, at 100 MB/s" in guide
+    assert guide.index("| get.single | 200 | 400 | Valkey: 2 connections | 2 | 0.50× | PostgreSQL: 100 |") < guide.index("### An overload")
 
     texts, widths = read_chart(tree / "bench/report/matched.svg")
-    assert texts.startswith("kho|PostgreSQL|put.single|records per second|200|25.0|kho|PostgreSQL|get.single|"), texts
-    assert widths[:4] == pytest.approx([1, 0.125, 0.5, 1], abs=0.002)
+    assert texts.startswith("kho|Valkey|PostgreSQL|put.single|records per second|200|25.0|10.0|kho|Valkey|PostgreSQL|get.single|"), texts
+    assert widths[:6] == pytest.approx([1, 0.125, 0.05, 0.5, 1, 0.25], abs=0.002)
 
 
 def test_only_the_matched_figures_can_be_published(tree, report):

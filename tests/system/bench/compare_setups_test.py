@@ -43,5 +43,16 @@ def test_choice_that_is_slower_is_left_out():
     assert [setup.words for setup in tried[:3]] == ["2 connections, index scans", "2 connections", "2 connections, arrays"]
 
 
+def test_earlier_setups_are_found_again_by_their_options():
+    earlier = ["--connections 2 --chain yes --commit_delay 200", "--connections 64", "--connections 3"]
+    assert setups.select(setups.postgresql_stages(64, 1, reads=False), earlier) == [
+        (earlier[0], "2 connections, pipelined, chained, `commit_delay`"), (earlier[1], "64 connections")]
+
+
+def test_valkey_is_never_left_to_wait_for_its_replicas_timer():
+    assert [setup.options for setup in setups.valkey_stages(1, replicates=True)[0]] == ["--connections 1 --wait yes"]
+    assert [setup.words for setup in setups.valkey_stages(1, replicates=True, workers=32)[0]] == ["32 threads, `WAIT` first", "32 threads"]
+
+
 def test_highest_median_wins_over_one_lucky_round():
     assert setups.winner({"erratic": [100, 200, 999], "steady": [300, 290, 310]}) == "steady"

@@ -2,7 +2,6 @@
 leaves no processes or files behind. It fails if Redis loses records or returns other bytes. The tests
 are skipped without these servers, libpq or Maven."""
 
-import glob
 import json
 import os
 import shutil
@@ -15,8 +14,9 @@ import pytest
 from harness import BIN, ROOT, Program, path
 
 REDIS = shutil.which("redis-server")
+DATABASES = Path(os.environ.get("KHO_TOOLS") or ROOT + "/build-tools", "databases")
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(
-    not (REDIS and shutil.which("mvn") and glob.glob("/usr/lib/postgresql/*/bin/initdb") and shutil.which("pg_config")),
+    not (REDIS and shutil.which("mvn") and DATABASES.exists() and shutil.which("pg_config")),
     reason="a peer is missing; run tests/lib/install-deps --compare")]
 
 
@@ -91,18 +91,28 @@ def test_short_run_of_kho_and_postgresql_covers_all_cases():
 
 def test_matched_run_writes_after_workers_have_read_a_larger_table():
     cases = compare("--cases", "get.workers,get.relay,put", "--seconds", "0.1", "--json", matched=True).json()["cases"]
-    assert [row["setup"].startswith("32 threads") for row in cases.values()] == [True, True, False]
+    for peer in "PostgreSQL", "Valkey":
+        assert [row["peers"][peer]["setup"].startswith("32 threads") for row in cases.values()] == [True, True, False]
 
 
 def test_matched_run_overwrites_and_reads_over_tls():
     cases = compare("--cases", "overwrite,get", "--json", matched=True).json()["cases"]
     assert cases == json.loads(Path(path("report", "matched.json")).read_bytes())["cases"]
     assert list(cases) == ["overwrite", "get"]
-    assert all(row["ratios"] == [row["kho"] / row["peer"]] and row["kho"] > 0 for row in cases.values()), str(cases)
+    assert all(row["rounds"] == [row["kho"]] and row["kho"] > 0 for row in cases.values()), str(cases)
 
-    assert [len(row["probes"]) for row in cases.values()] == [2, 6]
-    for row in cases.values():
-        finalists = list(row["probes"])[:2]
-        assert list(row["probes"].values()) == sorted(row["probes"].values(), reverse=True)
-        assert list(row["rounds"]) == ["kho", *finalists]
-        assert [row["peer"]] == row["rounds"][row["options"]] == max(row["rounds"][options] for options in finalists)
+    peers = [peer for row in cases.values() for peer in row["peers"].values()]
+    assert [len(peer["probes"]) for peer in peers] == [2, 1, 6, 2]
+    for peer in peers:
+        finalists = list(peer["probes"])[:2]
+        assert list(peer["probes"].values()) == sorted(peer["probes"].values(), reverse=True)
+        assert list(peer["rounds"]) == finalists
+        assert [peer["rate"]] == peer["rounds"][peer["options"]] == max(peer["rounds"][options] for options in finalists)
+
+
+def test_matched_run_ends_after_the_round_that_exceeds_its_minutes():
+    report = compare("--cases", "overwrite.skewed,put.alone", "--rounds", "3", "--minutes", "0.01", "--seconds", "0.5", "--json",
+                     matched=True).json()
+    assert report["rounds"] == 1 and list(report["versions"]) == ["PostgreSQL", "Valkey"]
+    assert [len(row["rounds"]) for row in report["cases"].values()] == [1, 1]
+    assert len(report["cases"]["put.alone"]["peers"]["PostgreSQL"]["probes"]) == 3

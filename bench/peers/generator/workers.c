@@ -1,6 +1,6 @@
 /* workers.c: starts a thread per pool for each phase of a run. The calls stay in flight between
  * two phases. Each thread has its own histogram, so that they share no lock. */
-#include "bench/peers/postgresql/workers.h"
+#include "bench/peers/generator/workers.h"
 
 #include <err.h>
 #include <pthread.h>
@@ -8,6 +8,7 @@
 #include <string.h>
 
 struct worker {
+    const struct peer *peer;
     struct pool *pool;
     pthread_t thread;
     double seconds; /* of the current phase, unless that drains the pool */
@@ -22,14 +23,14 @@ struct pool_workers {
 static void *worker_run(void *arg)
 {
     struct worker *worker = arg;
-    pool_run(worker->pool, worker->seconds, &worker->latencies);
+    worker->peer->pool_run(worker->pool, worker->seconds, &worker->latencies);
     return NULL;
 }
 
 static void *worker_drain(void *arg)
 {
     struct worker *worker = arg;
-    pool_drain(worker->pool, &worker->latencies);
+    worker->peer->pool_drain(worker->pool, &worker->latencies);
     return NULL;
 }
 
@@ -51,22 +52,20 @@ static void run_phase(struct pool_workers *workers, void *(*phase)(void *), doub
     }
 }
 
-struct pool_workers *pool_workers_create(const struct pool_options *options, size_t count)
+struct pool_workers *pool_workers_create(const struct peer *peer, struct peer_load *load,
+                                         size_t count)
 {
-    struct pool_workers *workers = calloc(1, sizeof *workers + count * sizeof *workers->all);
-    if (workers == NULL)
-        errx(1, "out of memory");
-
+    struct pool_workers *workers = peer_allocate(1, sizeof *workers + count * sizeof *workers->all);
     workers->count = count;
     for (size_t i = 0; i < count; i++)
-        workers->all[i].pool = pool_create(options);
+        workers->all[i] = (struct worker){.peer = peer, .pool = peer->pool_create(load)};
     return workers;
 }
 
 void pool_workers_destroy(struct pool_workers *workers)
 {
     for (size_t i = 0; i < workers->count; i++)
-        pool_destroy(workers->all[i].pool);
+        workers->all[i].peer->pool_destroy(workers->all[i].pool);
     free(workers);
 }
 
