@@ -50,6 +50,7 @@ static void transition_to_backing_off(struct client *client, struct key_op *key_
 static void transition_to_reading(struct client *client, struct key_op *key_op, struct kho_now now);
 static void on_chosen(struct client *client, struct key_op *key_op, struct kho_now now);
 static void end_applied(struct client *client, struct key_op *key_op, struct kho_now now);
+static void end_needless(struct client *client, struct key_op *key_op);
 static void end_changed(struct client *client, struct key_op *key_op, struct version current);
 static void end_read(struct client *client, struct key_op *key_op, int status);
 static void key_op_fail(struct client *client, struct key_op *key_op, struct kho_now now);
@@ -272,6 +273,11 @@ static void advance_preparing(struct client *client, struct key_op *key_op, stru
     /* A rewrite proposes the record that it has read, so it has no condition to check. */
     if (ballot_of(key_op)->kind == BALLOT_REWRITE) {
         transition_to_proposing(client, key_op, now);
+        return;
+    }
+
+    if (fullness_makes_delete_needless(key_op)) {
+        end_needless(client, key_op);
         return;
     }
 
@@ -639,6 +645,16 @@ static void end_applied(struct client *client, struct key_op *key_op, struct kho
             result_count_abandoned(client, key_op);
         transition_to_ended(client, key_op);
     }
+}
+
+/* The delete has found the key absent, and has stored nothing. So its result has no version. */
+static void end_needless(struct client *client, struct key_op *key_op)
+{
+    struct kho_result *result = &key_op->call->results[key_op->index];
+    result->status = 0;
+    result->outcome = KHO_APPLIED;
+    result_set_version(key_op, (struct version){0});
+    transition_to_ended(client, key_op);
 }
 
 /* The write's condition is false, because the key has the version `current`. The key op keeps the

@@ -367,23 +367,39 @@ static void fill_index(struct story *s)
     }
 }
 
-/* Checks that n1's full index stops the delete of an unknown key while its disk is full too. */
+/* A replica that is away may have a put in doubt, which only a tombstone would overrule. */
+static void expect_absent_key_is_deleted_without_tombstone(struct story *s)
+{
+    assert_int_equal(story_call(s, CLIENT_DEL, "unknown", NULL).status, 0);
+    assert_int_equal(story_call(s, CLIENT_GET, "unknown", NULL).version.counter, 0);
+
+    node_kill(&s->nodes[2]);
+    assert_int_equal(story_call(s, CLIENT_DEL, "unknown", NULL).status, KHO_EFULL);
+    story_start(s, 2);
+    story_run_ms(s, 6000);
+}
+
+/* Checks that n1's full index stops the tombstone of an unknown key while its disk is full too. */
 static void expect_full_disk_hides_no_full_index(struct story *s)
 {
     const uint64_t space_max = vdisk_faults(s->nodes[1].disk)->space_max;
     limit_disk(s, 1, 1);
 
     /* The node frees some memory and some of its disk meanwhile, so both are filled again. */
-    int status = 0;
-    for (uint32_t count = 0; status == 0 && count < RECORDS_MAX / 8; count += BATCH) {
+    bool has_stored = true;
+    for (uint32_t count = 0; has_stored && count < RECORDS_MAX / 8; count += BATCH) {
         while (story_call(s, CLIENT_PUT, "kept", "2").status != KHO_ENOSPACE) {
             assert_true(vdisk_faults(s->nodes[1].disk)->space_max > MIB);
             vdisk_faults(s->nodes[1].disk)->space_max -= MIB / 4;
             story_run_ms(s, 1100);
         }
-        status = call_batch(s, CLIENT_DEL, (struct shape){16, 0}, count, 1, RECORDS_MAX);
+
+        const uint64_t tombstones = node_stat(&s->nodes[0], STAT_tombstones);
+        assert_int_equal(call_batch(s, CLIENT_DEL, (struct shape){16, 0}, count, 1, RECORDS_MAX),
+                         0);
+        has_stored = node_stat(&s->nodes[0], STAT_tombstones) > tombstones;
     }
-    assert_int_equal(status, KHO_EFULL);
+    assert_false(has_stored);
     expect_put_fails(s, "kept", KHO_ENOSPACE);
 
     vdisk_faults(s->nodes[1].disk)->space_max = space_max;
@@ -436,7 +452,7 @@ static void full_indexes(void **state)
 
     /* A tombstone adds a key too, which only an erasure may do. */
     expect_placeholder_fails(s, KHO_EFULL);
-    assert_int_equal(story_call(s, CLIENT_DEL, "unknown", NULL).status, KHO_EFULL);
+    expect_absent_key_is_deleted_without_tombstone(s);
     assert_int_equal(fill_hold(s, 3, 0), 3);
     expect_full_disk_hides_no_full_index(s);
     expect_only_new_data_refused(s, KHO_EFULL);

@@ -36,6 +36,15 @@ void fullness_note(struct replica_op *replica_op, uint8_t fullness)
         ballot->index_full |= replica_op_bit(replica_op);
 }
 
+bool fullness_makes_delete_needless(const struct key_op *key_op)
+{
+    const struct ballot *ballot = ballot_of(key_op);
+    return ballot->index_full != 0 && may_be_stopped(key_op) && key_op->call->verb == CLIENT_DEL &&
+           key_op_condition(key_op).kind == KHO_ALWAYS && !key_op_in_doubt(key_op) &&
+           version_is_zero(ballot->highest) &&
+           ballot->promised == placements_all(key_op->placements);
+}
+
 bool fullness_forbids_proposal(struct client *client, struct key_op *key_op)
 {
     const struct ballot *ballot = ballot_of(key_op);

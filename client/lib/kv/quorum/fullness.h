@@ -7,7 +7,7 @@
  * at that moment still need the full replica's reserve.
  *
  * A full disk stops puts and placeholders. A full index stops every write that adds a key, which
- * includes the delete of an unknown one. Nothing stops an erasure. */
+ * includes the tombstone of an unknown one. Nothing stops an erasure. */
 #ifndef KHO_CLIENT_LIB_KV_QUORUM_FULLNESS_H
 #define KHO_CLIENT_LIB_KV_QUORUM_FULLNESS_H
 
@@ -19,6 +19,10 @@
 bool fullness_is_suspected(const struct key_op *key_op);
 /* Records the enum wire_fullness in a replica's response to a PREPARE. */
 void fullness_note(struct replica_op *replica_op, uint8_t fullness);
+/* Returns true if a plain delete has succeeded without its tombstone, for which an index lacks
+ * room. All replicas must have promised, and lack the key. A quorum would not do, because another
+ * replica may have a put in doubt, which a later read would then complete. */
+bool fullness_makes_delete_needless(const struct key_op *key_op);
 /* Returns true if a ballot that has its promises must not be proposed. It then sets the errors of
  * the key op and of the full replicas. */
 bool fullness_forbids_proposal(struct client *client, struct key_op *key_op);
