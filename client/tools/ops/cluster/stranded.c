@@ -69,10 +69,14 @@ char *stranded_describe(const struct stranded *stranded)
     const bool in_trash = stranded_is_trash(stranded);
     char *others =
         stranded->count > 1 ? ops_format(", like %zu more", stranded->count - 1) : nullptr;
-    char *text = ops_format(
-        "the collection %s%s has only %u replica%s, and needs node %s%s",
-        in_trash ? first->former_name : first->name, in_trash ? " in the trash" : "",
-        first->replicas, plural(first->replicas), stranded->node, others != nullptr ? others : "");
+
+    /* The status page shows this text, and a hold's name has the id of its case. */
+    const bool is_hold = first->kind == KHO_COLLECTION_HOLD;
+    const char *name = in_trash ? first->former_name : first->name;
+    char *text = ops_format("the collection %s%s has only %u replica%s, and needs node %s%s",
+                            is_hold ? "of a legal hold" : name, in_trash ? " in the trash" : "",
+                            first->replicas, plural(first->replicas), stranded->node,
+                            others != nullptr ? others : "");
     free(others);
     return text;
 }
