@@ -69,6 +69,7 @@ struct store {
         uint64_t durable, writing; /* the mark on disk, and the mark being written */
         int error;                 /* the error of the last manifest write, or 0 */
     } mark;                        /* the promise mark (store_promise.c) */
+    uint64_t dated_ahead_until_ms; /* the statistic (store_promise.c) */
     struct {
         uint64_t check_ns; /* when store_erasure_step() next checks the schedule */
         bool overdue, strays_logged;

@@ -56,6 +56,8 @@ void store_promises_restore(struct store *store, struct kho_now now)
 {
     struct store_state *shared = &store->shared;
     store->mark.durable = shared->manifest.promise_mark;
+    store->dated_ahead_until_ms =
+        store->mark.durable >> KHO_COUNTER_TIME_BITS; /* any may have been */
     store_clock_raise(store, LOGICAL_VERSION, store->mark.durable >> KHO_COUNTER_TIME_BITS, now);
     if (!KHO_MUTATION(restart_forgets_promises))
         promises_raise_floor(&store->promises, shared->manifest.promise_mark);
@@ -394,6 +396,12 @@ void store_promise(struct store *store, const struct wire_prepare_request *reque
             promises_give(promises, collection, key, promise, now.mono_ns);
         mark_advance(store, promise.counter + 1, now);
         KHO_ASSERT(promise.counter < store->shared.manifest.promise_mark); /* R8.3 */
+
+        /* The record will not show that its date is later than its write, so a restore by time asks
+         * the nodes. A lead within the feed's lag is mere jitter of the clocks. */
+        const uint64_t date_ms = promise.counter >> KHO_COUNTER_TIME_BITS;
+        if (date_ms > now.wall_ms + KHO_FEED_LAG_MS)
+            store->dated_ahead_until_ms = kho_max(store->dated_ahead_until_ms, date_ms);
     } else if (proposer->rewrites == NULL) {
         /* If a reader holds the promise, readers must now wait, so that this writer's retry can
          * succeed (R11.8). */

@@ -158,7 +158,7 @@ static bool status_is_node_wide(uint32_t stat)
            stat == STAT_clients_refused_ms || stat == STAT_uptime_ms || stat == STAT_disk_total ||
            stat == STAT_commit_p99_us || stat == STAT_disk_reserve || stat == STAT_cpu_us ||
            stat == STAT_resident_bytes || stat == STAT_uring_refused ||
-           stat == STAT_version_lead_ms ||
+           stat == STAT_version_lead_ms || stat == STAT_dated_ahead_until_ms ||
            (stat >= STAT_memory_percent && stat <= STAT_quota_percent);
 }
 

@@ -311,6 +311,12 @@ static void test_slow_writer(void **state)
     expect_result(result, 0, KHO_APPLIED);
     assert_true(result.version.counter > counter_in(s, 400));
     assert_int_equal(observed(s, 1)->cas_retries, 1);
+
+    /* A restore by time learns that date from the nodes, and a later write does not change it. */
+    story_run_ms(s, 5000);
+    expect_result(write_item(s, 0, item_of("prompt")), 0, KHO_APPLIED);
+    assert_int_equal(node_stat(&s->nodes[0], STAT_dated_ahead_until_ms),
+                     result.version.counter >> KHO_COUNTER_TIME_BITS);
     story_end(s);
 }
 
