@@ -5,7 +5,7 @@
  *
  *   off len field
  *     0   8 hash     name_hash() of the name, family_line() for NAME_WITHDRAWN, or for
- *                    NAME_MERGED the complement of the data set that has been merged
+ *                    NAME_MERGED the complement of an id in the family that has been merged
  *     8   8 dataset  that of the last collection with the name (family.h)
  *    16   4 renamed  the id of the collection whose rename has given the name up, 0, or
  *                    NAME_FORGOTTEN (api/names.h)
@@ -21,6 +21,7 @@
 #include <string.h>
 
 #include <internal/base/base.h>
+#include <internal/base/family.h>
 #include <internal/base/hash.h>
 
 enum { NAME_ROW_SIZE = 25, NAME_ROWS_MAX = 2560 };
@@ -63,10 +64,13 @@ static inline uint64_t name_default_dataset(const uint8_t cluster[16], uint64_t 
     return XXH3_64bits_withSeed(cluster, 16, hash) | 1;
 }
 
-/* Returns the row that leads an export of the family of `from` to the erasures of `to`. */
+/* Returns the row that leads an export of the family of `from` to the erasures of `to`. A family
+ * can have several heirs, so the heir changes the bits of the id that family_akin() ignores. */
 static inline struct name_row name_row_merged(uint64_t from, uint64_t to)
 {
-    return (struct name_row){.hash = ~from, .dataset = to, .role = NAME_MERGED};
+    const uint64_t heir = (uint16_t)(to >> 32);
+    const uint64_t relative = from ^ (family_is_root(from) ? heir << 16 : heir & 0xFFFE);
+    return (struct name_row){.hash = ~relative, .dataset = to, .role = NAME_MERGED};
 }
 
 static inline struct name_row name_row_at(struct name_rows rows, size_t index)
