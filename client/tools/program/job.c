@@ -292,29 +292,14 @@ int job_connect(struct job *job, struct connection **ret_connection, struct ops_
     return rc;
 }
 
-struct report_read {
-    struct waited_status waited;
-    struct run_record record;
-};
-
-static void report_cb(struct kho *client, const struct kho_result *results, size_t count, void *arg)
-{
-    struct report_read *read = arg;
-    struct run_record record;
-    (void)count;
-    if (results->status == 0 && run_record_decode(results->value, results->value_len, &record))
-        read->record = record;
-    waited_status_cb(client, results->status, &read->waited);
-}
-
 struct run_record job_last_report(struct connection *connection, const char *key)
 {
-    const struct kho_item item = reserved_item(key, NULL);
-    struct report_read read = {.record.started_at_ms = wall_clock_ms()};
-    int rc = kho_get(connection->client, HEALTH_COLLECTION, &item, 1, connection->deadline_ms,
-                     report_cb, &read, NULL);
-    (void)connection_await(connection, rc, &read.waited);
-    return read.record;
+    char *text;
+    struct run_record record;
+    const bool is_valid = reserved_load(connection, key, &text) == 0 &&
+                          run_record_decode(text, strlen(text), &record);
+    free(text);
+    return is_valid ? record : (struct run_record){.started_at_ms = wall_clock_ms()};
 }
 
 int job_run(const struct job_type *type, const struct args *command_line, void *state,

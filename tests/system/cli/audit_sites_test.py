@@ -49,6 +49,7 @@ def main(new, ca):
 @pytest.mark.parametrize("is_collected", (True, False), ids=("collected", "missed"))
 def test_a_failover_is_a_gap_without_the_archive_of_the_spare_site(main, new, is_collected):
     spare = new()
+    mirrored = moment()
     mirror(main, spare)
     main.kho("put", "people", "p1", "for the last copy")
     before = moment()
@@ -71,6 +72,7 @@ def test_a_failover_is_a_gap_without_the_archive_of_the_spare_site(main, new, is
     collect(main, "main")
     assert answer("main", expect=8) == (["other_site"], ["before", "after"])
     assert answer("main", "--since", began, "--until", ended, expect=8) == (["other_site"], [])
+    assert answer("main", "--until", mirrored, expect=0) == ([], ["before"])
     assert answer("main", "--until", before, expect=8) == (["other_site"], ["before"])
     assert answer("main", "--archive", "spare", "--until", before, expect=0) == ([], ["before"])
     assert answer("main", "--since", after, expect=0) == ([], ["after"])
@@ -165,6 +167,37 @@ def test_a_fence_that_was_lifted_is_a_gap(main, new, is_collected):
     collect(main, "main")
     collect(spare, "spare")
     assert answer("main", "--archive", "spare", "--since", after, expect=8) == (["other_site"], [])
+
+
+def test_a_mirror_tells_its_unfenced_source_of_the_promotion(main, new, ca):
+    ca.issue("service", "mirror")
+    main.grant("mirror", "people", "list", "mirror")
+    spare, mirrored = new(), moment()
+    ended = promote_while_cut_off(main, spare)
+    mirror(main, spare, who="service/mirror", expect=6)
+    collect(main, "main")
+    collect(spare, "spare")
+    assert answer("main", expect=8) == (["other_site"], ["before"])
+    assert answer("main", "--until", mirrored, expect=0) == ([], ["before"])
+    assert answer("main", "--archive", "spare", "--until", ended, expect=0) == ([], ["before", "meanwhile"])
+
+
+def test_a_fence_that_was_called_off_is_a_gap_only_if_a_copy_could_serve(main, new):
+    def call_off():
+        for verb in "fence", "unfence":
+            main.kho("cluster", verb, "--yes")
+        collect(main, "main")
+
+    call_off()
+    assert answer("main", expect=0) == ([], ["before"])
+
+    spare, mirrored = new(), moment()
+    mirror(main, spare)
+    call_off()
+    collect(spare, "spare")
+    assert answer("main", expect=8) == (["other_site"], ["before"])
+    assert answer("main", "--until", mirrored, expect=0) == ([], ["before"])
+    assert answer("main", "--archive", "spare", expect=0) == ([], ["before"])
 
 
 def test_a_restore_shows_a_site_that_has_served_beside_this_one(main, new):

@@ -116,7 +116,7 @@ def test_a_swapped_mirror_does_not_begin_beside_a_restored_copy_before_the_first
     back_up(old)
     if namesake:
         main.kho("collection", "create", "cases")
-    main.restore("cases", "--as", "cases-2")
+    main.restore("cases", "--as", "cases-2", *["--same-people"] * namesake)
 
     refused = mirror(old, main, *["--take-over", "--same-people", "cases"] * namesake, expect=6)
     assert "would reach the target's restored copy cases-2" in " ".join(refused.text.split())

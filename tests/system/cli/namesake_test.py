@@ -323,14 +323,22 @@ def test_an_export_of_another_cluster_follows_its_collection_into_the_family_of_
         assert values(cluster, "archive") == ONLY_SECOND
 
 
-def test_an_export_follows_a_copy_that_has_joined_an_empty_namesake(main, new):
+def test_an_export_follows_a_copy_into_each_family_that_it_has_joined(main, new):
     main.kho("export", "cases", "old.kho")
     other = new()
     create(other, "cases")
-    other.restore("cases", "--as", "look")
+    assert "--same-people" in refusal(other, "cases", "--as", "look")
+    other.restore("cases", "--as", "look", "--same-people")
     erase(other, "cases")
     assert values(other, "look") == ONLY_SECOND
-    assert "p1 is left out" in other.kho("import", "archive", "old.kho", "--create", expect=8).text
+
+    rename(other, "cases", "first")
+    other.kho("trash", "forget", "cases", "--yes")
+    create(other, "cases")
+    other.restore("cases", "--as", "again", "--same-people")
+    erase(other, "cases", "p2")
+    left_out = re.findall(r"(p.) is left out", other.kho("import", "archive", "old.kho", "--create", expect=8).text)
+    assert sorted(left_out) == ["p1", "p2"]
 
 
 def test_an_export_does_not_follow_its_forgotten_name(main):
@@ -340,11 +348,11 @@ def test_an_export_does_not_follow_its_forgotten_name(main):
     fill(main, "drafts", "draft")
     rename(main, "drafts", "cases")
     erase(main, "cases")
-    main.kho("import", "archive", "old.kho", "--create")
+    main.kho("import", "archive", "old.kho", "--create", "--accept-lost-files")
     assert values(main, "archive") == BOTH
 
 
-def test_an_import_says_that_the_cluster_lacks_the_erasures_of_an_export(main, new):
+def test_an_import_is_refused_if_the_cluster_lacks_the_erasures_of_an_export(main, new):
     unknown = "does not know the exported collection"
     main.kho("export", "cases", "old.kho")
     assert unknown not in text(main.kho("import", "own", "old.kho", "--create"))
@@ -352,7 +360,10 @@ def test_an_import_says_that_the_cluster_lacks_the_erasures_of_an_export(main, n
     back_up(main, "cases")
 
     other = new()
-    assert text(other.kho("import", "moved", "old.kho", "--create")).count(unknown) == 1
+    for words in (), ("--plan",):
+        assert unknown in text(other.kho("import", "moved", "old.kho", "--create", *words, expect=2))
+    assert "moved" not in collections(other)
+    other.kho("import", "moved", "old.kho", "--create", "--accept-lost-files")
     other.restore("cases")
     assert unknown not in text(other.kho("import", "archive", "old.kho", "--create", expect=8))
     assert values(other, "archive") == ONLY_SECOND

@@ -205,7 +205,7 @@ def test_time_is_shown_with_its_zone_and_must_be_covered(old):
     assert re.search(r"\+07:00 \(\d+ \w+ ago\)\.\nThis is not a snapshot across keys", plan(at).text)
     text = plan(at).text
     assert "Erased records stay erased" in text
-    assert "that is dated before" in text and "An overload can date a write about 10 s late" in text
+    assert "that is dated before" in text
     assert plan(at, "--json").json()["at"].endswith(" +07:00")
     for text in "2020-01-31 14:05", "2020-01-31T07:05:00Z", "2020-01-31 07:05 UTC", "2020-01-31 02:05:00.000 -05:00":
         refused(plan(text, "--json", expect=7), "ENOCOLLECTION", "before 2020-01-31 14:05:00 +07:00")

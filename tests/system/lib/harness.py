@@ -236,8 +236,17 @@ class Program:
 
 
 def run(*args, environment=None, **options):
-    """Runs a program until it exits, and returns its Result."""
-    return Program(*args, environment=environment).wait(**options)
+    """Runs a program until it exits, and returns its Result. If a command has --erase-again or --reinstate but no --listed, the
+    test agrees to whatever keys it lists, and so repeats it with the --listed that it prints."""
+    if "--listed" in args or not {"--erase-again", "--reinstate"} & set(args):
+        return Program(*args, environment=environment).wait(**options)
+
+    result = Program(*args, environment=environment).wait(**options | {"expect": None})
+    if listed := re.findall(r"--listed\s+(\w+)", result.text):
+        end = args.index("--") if "--" in args else len(args)
+        return run(*args[:end], "--listed", ",".join(sorted(set(listed))), *args[end:], environment=environment, **options)
+    check(options.get("expect", 0) in (None, result.code), "expected exit code %s, but %s" % (options.get("expect", 0), result))
+    return result
 
 
 def start_subprocess(args, **options):

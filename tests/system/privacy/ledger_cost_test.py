@@ -79,21 +79,23 @@ def forge(cluster, key, group=False, decoy=None):
 
 def test_commands_examine_only_new_erasures_and_find_the_forged_ones(cluster):
     def findings(code):
-        plan = cluster.kho("restore", "early", "people", "--take-over", "--erase-again", "--plan", "--json", *KEY).json()
-        result = cluster.kho("verify", "--json", expect=code).json()
-        return plan["collections"][0]["records_at_stake"], result["suppressed"].get("people", 0)
+        return cluster.kho("verify", "--json", expect=code).json()["suppressed"].get("people", 0)
 
-    assert findings(0) == (0, 0) and load(cluster, ["old/1"])["erased"] == 1
+    def at_stake():
+        plan = cluster.kho("restore", "early", "people", "--take-over", "--erase-again", "--plan", "--json", *KEY).json()
+        return plan["collections"][0]["records_at_stake"]
+
+    assert (findings(0), at_stake()) == (0, 0) and load(cluster, ["old/1"])["erased"] == 1
     erase(cluster, 0)
     with few_reads(cluster):
-        assert findings(0) == (0, 0)
+        assert findings(0) == 0
         assert load(cluster, ["old/new", "0/a", "new/a"])["erased"] == 2
         assert "was erased" in cluster.kho("restore", "early", "people", "0/a", *KEY, expect=1).text
     forge(cluster, "1", group=True)
     with few_reads(cluster):
-        assert findings(5) == (2, 2)
+        assert findings(5) == 2
     forge(cluster, "2/a")
-    assert findings(5) == (3, 3)
+    assert (findings(5), at_stake()) == (3, 3)
 
 
 def test_saved_entries_apply_after_an_admin_has_removed_them(clusters):

@@ -8,7 +8,7 @@
 #include "client/tools/cli/output/print.h"
 #include "client/tools/ops/cluster/collection.h"
 #include "client/tools/ops/cluster/reserved.h"
-#include "client/tools/ops/copy/collection_name.h"
+#include "client/tools/ops/copy/remote.h"
 #include "client/tools/ops/policy/document.h"
 
 /* Only live or fenced collections can be selected, so the copies that this site keeps for another
@@ -18,6 +18,27 @@ static bool is_selected(const struct args *args, const struct kho_collection_inf
     return !collection_is_reserved(collection->name) &&
            (collection->state == KHO_COLLECTION_LIVE || collection->fenced) &&
            (args->word_count == 0 || collection_names_select(args->words, collection->name));
+}
+
+/* Tells audit searches since when another site may have served the selected collections
+ * (audit/archive/sites.h). After a failure, they assume the worst. */
+static void log_fences(const struct args *args, const struct connection *connection,
+                       const struct kho_policy *policy)
+{
+    const bool undo = args->command == &command_cluster_unfence;
+    struct remote remote;
+    int rc = remote_init(&remote, &connection->target, &(struct ops_error){});
+    for (size_t i = 0; rc == 0 && i < policy->collection_count; i++) {
+        const struct kho_collection_info *one = &policy->collections[i];
+        uint64_t since_ms;
+        if (!is_selected(args, one) || one->unaudited || (undo && !one->fenced))
+            continue;
+
+        rc = remote_read_mirrored_ms(&remote, one->name, &since_ms);
+        if (rc == 0)
+            rc = remote_log_absence(&remote, one->name, FENCED_KEY, since_ms);
+    }
+    remote_fini(&remote);
 }
 
 /* Fences or unfences the selected collections. Returns an exit code. */
@@ -47,6 +68,10 @@ static int fence_all(const struct args *args, struct connection *connection,
                  connection->target.seeds, undo ? ", even if another site has taken over" : ""))
         return EXIT_USAGE;
 
+    /* A mirror may have begun during the fence. */
+    if (undo)
+        log_fences(args, connection, policy);
+
     json_t *names = abort_if_null(json_array());
     for (size_t i = 0; i < policy->collection_count; i++) {
         struct kho_collection_info one = policy->collections[i];
@@ -68,7 +93,10 @@ static int fence_all(const struct args *args, struct connection *connection,
     json_decref(names);
 
     /* A node without the new map would still serve the fenced collections. */
-    return undo ? EXIT_OK : report_withdrawal(connection);
+    const int code = undo ? EXIT_OK : report_withdrawal(connection);
+    if (!undo)
+        log_fences(args, connection, policy);
+    return code;
 }
 
 static int fence_run(const struct args *args)

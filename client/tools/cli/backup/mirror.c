@@ -151,6 +151,9 @@ static const struct option_spec sync_options[] = {
     {"reinstate", NULL,
      "Copy the records that the command lists, whose keys only the target has erased, if the "
      "source has stored them since."},
+    {"listed", "DIGEST",
+     "Confirm the keys that a refusal has listed, with the digest from that refusal. Separate the "
+     "digests of several collections by commas."},
     {"same-people", NULL,
      "Declare that each COLLECTION and the target's unrelated one with its name are about the same "
      "people, so that they share their erasures and holds."},
@@ -166,6 +169,7 @@ const struct command command_mirror_sync = {
                "names, it also fails if --cluster and --to seem to be swapped.",
     .examples = "kho mirror sync --to 10.1.0.1:7700,10.1.0.2:7700",
     .options = sync_options,
+    .rules = OPTION_RULES({"listed", OPTION_REQUIRES, "reinstate"}),
     .run = sync_run,
 };
 

@@ -7,6 +7,7 @@
 #include "client/tools/cli/common/named_keys.h"
 #include "client/tools/cli/output/print.h"
 #include "client/tools/cli/output/progress.h"
+#include "client/tools/ops/base/consent.h"
 #include "client/tools/ops/base/time_text.h"
 #include "client/tools/ops/cluster/collection.h"
 #include "client/tools/program/key_options.h"
@@ -43,8 +44,9 @@ static bool erasures_are_accepted(const struct args *args, const struct restore_
         if (plan->items[i].at_stake > 0 && !plan->options->erase_again)
             return args_fail(args,
                              "erasures cover live records of %s; if receipts explain them, add "
-                             "--erase-again, which permanently erases them in this cluster",
-                             restore_asked_name(plan, &plan->items[i]));
+                             "--erase-again%s, which permanently erases them in this cluster",
+                             restore_asked_name(plan, &plan->items[i]),
+                             consent_option(plan->options->observer).text);
     return true;
 }
 
@@ -139,8 +141,7 @@ static int carry_out(const struct args *args, struct restore_plan *plan, struct 
     int code = restore_report_gaps(plan, keys);
 
     /* A node without the new map would still accept a revoked key, or serve replaced records. */
-    bool revokes = plan->policy.result.revocation_count > plan->policy.current.revocation_count;
-    if (revokes || replaces_collection(plan))
+    if (restore_revokes(plan) || replaces_collection(plan))
         code = more_serious_exit_code(code, report_withdrawal(plan->remote.connection));
     return code;
 }
@@ -198,6 +199,10 @@ static bool options_suit(const struct args *args)
             (words < scopes[i].words_min || words > scopes[i].words_max))
             return args_fail(args, "--%s %s", scopes[i].name, scopes[i].purpose);
 
+    if (args_flag(args, "listed") && !args_flag(args, "erase-again") &&
+        !args_flag(args, "reinstate"))
+        return args_fail(args, "--listed needs --erase-again or --reinstate");
+
     bool by_point = args_flag(args, "distrust-erasures-after");
     if ((by_point || args_flag(args, "trust-until")) && args_flag(args, "as"))
         return args_fail(
@@ -217,6 +222,7 @@ static int restore_command(const struct args *args)
         .plan_only = args_flag(args, "plan"),
         .erase_again = args_flag(args, "erase-again"),
         .reinstate = args_flag(args, "reinstate"),
+        .listed = args_text(args, "listed"),
         .accept_lost_files = args_flag(args, "accept-lost-files"),
         .same_people = args_flag(args, "same-people"),
         .unrelated = args_flag(args, "unrelated"),
@@ -226,21 +232,16 @@ static int restore_command(const struct args *args)
         .observer = &terminal_observer};
 
     struct ops_error error;
-    uint64_t number = 0;
+    uint64_t point = 0, trusted_point = 0;
     if (!options_suit(args) || !input_past_time(args, "at", &options.at_ms) ||
         !input_past_time(args, "trust-until", &options.trust_until_ms) ||
-        !args_number(args, "point", 1, UINT32_MAX, &number))
+        !args_number(args, "point", 1, UINT32_MAX, &point) ||
+        !args_number(args, "distrust-erasures-after", 1, UINT32_MAX, &trusted_point))
         return EXIT_USAGE;
-    options.point = (uint32_t)number;
-
-    number = 0;
-    if (!args_number(args, "distrust-erasures-after", 1, UINT32_MAX, &number))
-        return EXIT_USAGE;
-    options.trusted_point = (uint32_t)number;
 
     /* Unless another state is named, the records come from the last point that is trusted. */
-    if (options.point == 0 && options.at_ms == 0)
-        options.point = options.trusted_point;
+    options.point = (uint32_t)(point == 0 && options.at_ms == 0 ? trusted_point : point);
+    options.trusted_point = (uint32_t)trusted_point;
 
     if ((collection != NULL && remote_check_name(options.name, &error) != 0) ||
         role_check(args, "certs", ROLES_ADMIN, &error) != 0 ||
@@ -262,11 +263,9 @@ static int restore_command(const struct args *args)
 static const struct option_spec restore_options[] = {
     {"at", "WHEN",
      "Give each key its last saved state that is dated before this time, such as '2026-01-31 "
-     "14:05' (local) or '14:05 +07:00'. This is not a snapshot across keys. An overload can date a "
-     "write up to 10 s after it was acknowledged, or more if slow writers compete for the key. No "
-     "backup shows that, so such a write is left out without a warning. A node's restart dates "
-     "writes late too. Unless the nodes have been running since before this time, the keys with a "
-     "write in the 10 s after it are listed as undated, and the exit code is 8. If the points end "
+     "14:05' (local) or '14:05 +07:00'. This is not a snapshot across keys. An overload or a "
+     "node's restart dates writes late. Unless the nodes rule that out, the keys with a write in "
+     "the 10 s after this time are listed as undated, and the exit code is 8. If the points end "
      "before this time, a restore that replaces records first takes another one."},
     {"point", "N", "The backup point to restore (default: the latest)."},
     {"as", "NEW", "Restore the collection under this name."},
@@ -288,6 +287,7 @@ static const struct option_spec restore_options[] = {
     {"reinstate", NULL,
      "Keep or bring back the records that the command lists, although their keys were erased. With "
      "KEYs, this reverses an erasure that was a mistake."},
+    LISTED_OPTION,
     {"same-people", NULL,
      "Declare that the saved collection and an unrelated one with its name are about the same "
      "people, so that they share their erasures and holds."},

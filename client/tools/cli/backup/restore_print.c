@@ -215,8 +215,6 @@ void restore_print_plan(FILE *out, const struct restore_plan *plan, const struct
                 "Each key gets its last saved state that is dated before %s.\n"
                 "This is not a snapshot across keys: a state that was replaced between two points "
                 "is not saved.\n"
-                "An overload can date a write about 10 s late, so the last writes before that time "
-                "may be left out.\n"
                 "Erased records stay erased, even if their erasure came after that time.\n",
                 plan_time(plan->options->at_ms, &date));
 
@@ -354,19 +352,6 @@ static int report_gap(const struct restore_plan *plan, const struct wording *wor
         code, report_error(wording->status, "%s %s restored: %s", name, verb, wording->text));
 }
 
-static int report_unerased(const struct restore_item *item, int code)
-{
-    if (!item->may_have_erased)
-        return code;
-
-    return more_serious_exit_code(
-        code, report_error(OPS_EUNHEALTHY,
-                           "%s is restored, but it, its trash or its copies may have erased "
-                           "records; repeat any erasure that ran during this command or needed "
-                           "--erase-again, and check with 'kho verify --deep'",
-                           item->name));
-}
-
 static int report_undated(const struct restore_item *item, int code)
 {
     const struct undated_keys *undated = &item->undated;
@@ -376,12 +361,13 @@ static int report_undated(const struct restore_item *item, int code)
 
     /* The advised time has whole seconds, so it is rounded up. */
     return more_serious_exit_code(
-        code, report_error(OPS_EUNHEALTHY,
-                           "%s has %zu undated key%s, whose write may be from before --at if "
-                           "a node had just restarted; to get such a write, restore its "
-                           "key with --at '%s'",
-                           item->name, undated->count, plural(undated->count),
-                           zoned_time((undated->until_ms + 999) / 1000 * 1000, &time)));
+        code, report_error(
+                  OPS_EUNHEALTHY,
+                  "%s has %zu undated key%s, whose write may be from before --at if "
+                  "a node was overloaded or had just restarted; to get such a write, restore its "
+                  "key with --at '%s'",
+                  item->name, undated->count, plural(undated->count),
+                  zoned_time((undated->until_ms + 999) / 1000 * 1000, &time)));
 }
 
 int restore_report_gaps(const struct restore_plan *plan, const struct restore_keys *keys)
@@ -391,7 +377,6 @@ int restore_report_gaps(const struct restore_plan *plan, const struct restore_ke
     for (size_t i = 0; i < plan->item_count; i++) {
         const struct restore_item *item = &plan->items[i];
         code = report_gap(plan, &item_wordings[item->action], item->name, code);
-        code = report_unerased(item, code);
         code = report_undated(item, code);
     }
 

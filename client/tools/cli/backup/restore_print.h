@@ -16,7 +16,7 @@ void restore_print_result(const struct restore_plan *plan, const struct restore_
 /* Returns the plan, with the results so far. */
 json_t *restore_json(const struct restore_plan *plan, const struct restore_keys *keys);
 /* Prints an error for each collection or key that is not restored, or would not be, and for each
- * collection that may have erased records. Returns the exit code. */
+ * collection with undated keys. Returns the exit code. */
 int restore_report_gaps(const struct restore_plan *plan, const struct restore_keys *keys);
 
 #endif

@@ -80,6 +80,7 @@ static int rename_collection(const struct args *args, struct connection *connect
                                   .to = to,
                                   .take_over = args_flag(args, "take-over"),
                                   .erase_again = args_flag(args, "erase-again"),
+                                  .listed = args_text(args, "listed"),
                                   .observer = &terminal_observer};
     struct ops_error error;
 
@@ -452,6 +453,7 @@ static const struct option_spec undrop_options[] = {
      "If a collection has the name, move it to the trash. The name keeps its grants and settings."},
     {"erase-again", NULL,
      "Permanently erase the records that the command lists, because erasures cover their keys."},
+    LISTED_OPTION,
     YES_OPTION,
     {NULL, NULL, NULL},
 };
@@ -471,6 +473,7 @@ const struct command command_collection_rename = {
     .examples = "kho collection rename drafts notes\n"
                 "kho collection rename notes-v2 notes --take-over",
     .options = undrop_options + 1, /* all but --as */
+    .rules = OPTION_RULES({"listed", OPTION_REQUIRES, "erase-again"}),
     .run = rename_command,
 };
 
@@ -520,6 +523,7 @@ const struct command command_collection_undrop = {
                 "kho collection undrop notes --take-over\n"
                 "kho collection undrop kho.trash.17 --as notes-old",
     .options = undrop_options,
+    .rules = OPTION_RULES({"listed", OPTION_REQUIRES, "erase-again"}),
     .run = undrop_command,
 };
 

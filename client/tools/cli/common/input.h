@@ -55,5 +55,9 @@ bool proceed_until_signal(void);
 
 #define YES_OPTION                                                                                 \
     {"yes", NULL, "Do not ask for confirmation. Required if standard input is not a terminal."}
+#define LISTED_OPTION                                                                              \
+    {"listed", "DIGEST",                                                                           \
+     "Confirm the keys that a refusal has listed, with the digest from that refusal. The command " \
+     "is refused again if the list has changed."}
 
 #endif

@@ -89,8 +89,10 @@ static void incomplete_cb(void *arg, const char *message)
         snprintf(gap, sizeof gap, "%s", message);
 }
 
+static uint64_t listed;
+
 const struct ops_observer terminal_observer = {
-    .warning = warning_cb, .progress = progress_cb, .incomplete = incomplete_cb};
+    .warning = warning_cb, .progress = progress_cb, .incomplete = incomplete_cb, .listed = &listed};
 
 int terminal_exit_code(int code)
 {

@@ -2,6 +2,7 @@
 #include <ctype.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
@@ -225,17 +226,21 @@ static void print_result_json(const struct import_result *result, bool dry_run)
     print_json_result(json, false);
 }
 
-static void print_result(const struct args *args, const struct import_result *result)
+/* `newest` is the version of the latest erasure that the import has known. */
+static void print_result(const struct args *args, const struct import_result *result,
+                         struct kho_version newest)
 {
     bool dry_run = args_flag(args, "plan");
     struct small_text erased;
-    if (result->counts.erased > 0)
-        report_message("warning: left out %s erased record%s; %s",
+    if (result->counts.erased > 0 && args_flag(args, "skip-erased"))
+        report_message("warning: left out %s erased record%s; remove them from the file too",
+                       human_count(result->counts.erased, &erased), plural(result->counts.erased));
+    else if (result->counts.erased > 0)
+        report_message("warning: left out %s erased record%s; add --skip-erased if that is right, "
+                       "and import those who have registered again from a file of their own, with "
+                       "--reinstate --listed %" PRIu64,
                        human_count(result->counts.erased, &erased), plural(result->counts.erased),
-                       args_flag(args, "skip-erased")
-                           ? "remove them from the file too"
-                           : "add --skip-erased if that is right, and import those who have "
-                             "registered again from a file of their own, with --reinstate");
+                       newest.counter);
     if (args_flag(args, "json")) {
         print_result_json(result, dry_run);
         return;
@@ -356,6 +361,8 @@ static int import_into_cluster(const struct args *args, struct import_options *o
     const char *name = options->collection;
     struct ops_error error;
     int code;
+    if (!args_number(args, "listed", 1, UINT64_MAX, &options->listed))
+        return EXIT_USAGE;
     struct connection *connection = connection_open(args, &code);
     if (connection == NULL)
         return code;
@@ -366,6 +373,7 @@ static int import_into_cluster(const struct args *args, struct import_options *o
     char saved_key[KEY_TEMPLATE_SIZE];
     options->guard = &guard;
     options->reinstate = args_flag(args, "reinstate");
+    options->accept_lost_files = args_flag(args, "accept-lost-files");
     options->skip_erased = args_flag(args, "skip-erased");
     options->create = connection_collection_id(connection, name) == 0;
     if (options->create && !args_flag(args, "create")) {
@@ -391,7 +399,7 @@ static int import_into_cluster(const struct args *args, struct import_options *o
         options->erasable = !insecure || !ledger_view_is_empty(&guard.view);
         code = import_run(connection, options, ret_result, &error) == 0 ? EXIT_OK
                                                                         : report_failure(&error);
-        print_result(args, ret_result);
+        print_result(args, ret_result, ledger_view_newest(&guard.view));
     }
 
     /* The caller's options outlive these local variables. */
@@ -433,7 +441,7 @@ static int import_command(const struct args *args)
     if (code == 0 && options.plan && !target_is_named(args)) {
         report_message("no cluster is given, so only the file is checked");
         code = import_dry_run(&options, &result, &error) == 0 ? EXIT_OK : report_failure(&error);
-        print_result(args, &result);
+        print_result(args, &result, (struct kho_version){});
     } else if (code == 0) {
         code = import_into_cluster(args, &options, &result);
     }
@@ -487,7 +495,13 @@ static const struct option_spec import_options_table[] = {
      "Store every record, and replace any existing one, without comparing them."},
     {"skip-erased", NULL, "Exit with 0 although erased keys are left out. This erases nothing."},
     {"reinstate", NULL,
-     "Store the records whose keys were erased before the import, as new registrations."},
+     "Store the records that an earlier import has listed as erased, as new registrations."},
+    {"listed", "N",
+     "The number that the earlier import has printed with its list. Keys that were erased after "
+     "that stay erased."},
+    {"accept-lost-files", NULL,
+     "Import a .kho file although this cluster lacks the ledger of its collection, so that erased "
+     "records may return."},
     KEY_OPTIONS("Decrypt an encrypted export with"),
     {NULL, NULL, NULL},
 };
@@ -524,8 +538,8 @@ const struct command command_import = {
                 "kho import notes notes.kho",
     .options = import_options_table,
     .rules = OPTION_RULES(
-        {"header", OPTION_EXCLUDES, "no-header"}, {"unmark", OPTION_EXCLUDES, "literal"},
-        {"accept-multiline", OPTION_EXCLUDES, "no-quotes"},
+        {"listed", OPTION_REQUIRES, "reinstate"}, {"header", OPTION_EXCLUDES, "no-header"},
+        {"unmark", OPTION_EXCLUDES, "literal"}, {"accept-multiline", OPTION_EXCLUDES, "no-quotes"},
         {"skip-erased", OPTION_EXCLUDES, "reinstate"}, {"if-absent", OPTION_EXCLUDES, "yes"},
         {"if-absent", OPTION_EXCLUDES, "no-compare"}),
     .run = import_command,

@@ -19,6 +19,7 @@ struct ops_observer {
     void *arg;
     /* Follows a warning that says what the operation's result lacks. */
     void (*incomplete)(void *arg, const char *message);
+    uint64_t *listed; /* the sum of the hashes of ops_list()'s messages, or NULL */
 };
 
 void ops_warn(const struct ops_observer *observer, const char *format, ...)
@@ -26,6 +27,9 @@ void ops_warn(const struct ops_observer *observer, const char *format, ...)
 /* Warns that the operation goes on, but that its result is incomplete. A command then exits with 8.
  */
 void ops_incomplete(const struct ops_observer *observer, const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
+/* Warns of a record on which the admin must decide (consent.h). */
+void ops_list(const struct ops_observer *observer, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 void ops_progress(const struct ops_observer *observer, const struct ops_progress *progress);
 

@@ -14,41 +14,18 @@
 
 /* --- Vacancies -------------------------------------------------------------------------------- */
 
-struct vacancy_query {
-    struct waited_status waited;
-    uint64_t dataset;
-};
-
-static void vacancy_cb(struct kho *client, const struct kho_result *note, size_t count, void *arg)
-{
-    struct vacancy_query *query = arg;
-    char text[17] = "";
-    (void)count;
-    if (note->status == 0 && note->value_len > 0)
-        memcpy(text, note->value, kho_min(note->value_len, sizeof text - 1));
-    query->dataset = strtoull(text, NULL, 16);
-    waited_status_cb(client, note->status, &query->waited);
-}
-
 int names_find_vacancy(struct connection *connection, const char *name, uint64_t *ret_dataset,
                        struct ops_error *error)
 {
-    char key[HEALTH_KEY_SIZE];
-    struct vacancy_query query = {.dataset = 0};
-    int rc = 0;
-    if (connection_collection(connection, HEALTH_COLLECTION) != NULL) {
-        const struct kho_item item =
-            reserved_item(health_key(HEALTH_PREFIX_VACATED, name, key), NULL);
-        rc = kho_get(connection->client, HEALTH_COLLECTION, &item, 1, connection->deadline_ms,
-                     vacancy_cb, &query, NULL);
-        rc = connection_await(connection, rc, &query.waited);
-    }
+    char key[HEALTH_KEY_SIZE], *note;
+    const int rc = reserved_load(connection, health_key(HEALTH_PREFIX_VACATED, name, key), &note);
+    *ret_dataset = strtoull(note, NULL, 16);
+    free(note);
 
-    if (rc != 0 && rc != KHO_ENOTFOUND && rc != KHO_ENOCOLLECTION)
+    if (rc != 0 && rc != KHO_ENOTFOUND)
         return ops_fail(
             error, rc, "cannot read from %s whether a renamed collection has had the name '%s': %s",
             HEALTH_COLLECTION, name, ops_strerror(rc));
-    *ret_dataset = query.dataset;
     return 0;
 }
 
@@ -123,16 +100,6 @@ static int refuse_owner(const struct connection *connection, const char *name,
     if (!owner->in_use)
         advise_forgetting(name, error);
     return OPS_EUSAGE;
-}
-
-int names_refuse(const struct connection *connection, const char *name, const char *subject,
-                 struct ops_error *error)
-{
-    struct kho_map map;
-    struct name_owner owner = {.in_use = true};
-    if (topology_map(connection->client, &map))
-        owner = kho_map_name(&map, name);
-    return refuse_owner(connection, name, &owner, subject, error);
 }
 
 int names_check(struct connection *connection, const char *name, uint64_t dataset,

@@ -15,9 +15,6 @@
  * `subject` names that collection in the message. */
 int names_check(struct connection *connection, const char *name, uint64_t dataset,
                 const char *subject, struct ops_error *error);
-/* Describes why the client's map refuses the name to `subject`, and returns OPS_EUSAGE. */
-int names_refuse(const struct connection *connection, const char *name, const char *subject,
-                 struct ops_error *error);
 /* Describes why only a copy may get the name, and returns -ENOTUNIQ. */
 int names_refuse_creation(const struct connection *connection, const char *name,
                           const struct name_owner *owner, struct ops_error *error);

@@ -39,26 +39,6 @@ void removed_nodes_note(struct connection *connection, const struct kho_map_node
         rc = reserved_store(connection, note_key(hashes[i], key), "");
 }
 
-static void note_cb(struct kho *client, const struct kho_result *note, size_t count, void *arg)
-{
-    (void)count;
-    waited_status_cb(client, note->status, arg);
-}
-
-/* Returns 0 if the word has a note, KHO_ENOTFOUND if not, or another error. */
-static int find_note(struct connection *connection, const char *word)
-{
-    if (!connection_has_collection(connection, HEALTH_COLLECTION))
-        return KHO_ENOTFOUND;
-
-    char key[HEALTH_KEY_SIZE];
-    const struct kho_item item = reserved_item(note_key(machine_id(word), key), NULL);
-    struct waited_status waited = {.done = false};
-    int rc = kho_get(connection->client, HEALTH_COLLECTION, &item, 1, connection->deadline_ms,
-                     note_cb, &waited, NULL);
-    return connection_await(connection, rc, &waited);
-}
-
 int removed_nodes_check(struct connection *connection, const char *word, struct ops_error *error)
 {
     /* A machine that has lost one node may still have others. */
@@ -71,7 +51,9 @@ int removed_nodes_check(struct connection *connection, const char *word, struct 
                         "its nodes",
                         word);
 
-    int rc = find_note(connection, word);
+    char key[HEALTH_KEY_SIZE], *note;
+    int rc = reserved_load(connection, note_key(machine_id(word), key), &note);
+    free(note);
     if (rc == 0)
         return 0;
     if (rc != KHO_ENOTFOUND)

@@ -5,6 +5,8 @@
 #include <string.h>
 
 #include "client/tools/ops/base/escape.h"
+#include "client/tools/ops/base/memory.h"
+#include "client/tools/ops/base/text.h"
 
 const char *const health_targets[] = {"1", "2", "3", "4", "more"};
 const char *const health_directories[] = {"1", "2", "3", "4", "5", "6", "7", "8"};
@@ -75,4 +77,33 @@ int reserved_store(struct connection *connection, const char *key, const char *v
     int rc = kho_put(connection->client, HEALTH_COLLECTION, &item, 1, connection->deadline_ms,
                      stored_cb, &waited, NULL);
     return connection_await(connection, rc, &waited);
+}
+
+struct loading {
+    struct waited_status waited;
+    char *text;
+};
+
+static void loaded_cb(struct kho *client, const struct kho_result *results, size_t count, void *arg)
+{
+    struct loading *loading = arg;
+    (void)count;
+    if (results->status == 0 && results->value_len > 0)
+        loading->text = ops_format("%.*s", (int)results->value_len, (const char *)results->value);
+    waited_status_cb(client, results->status, &loading->waited);
+}
+
+int reserved_load(struct connection *connection, const char *key, char **ret_text)
+{
+    const struct kho_item item = reserved_item(key, NULL);
+    struct loading loading = {};
+    int rc = KHO_ENOTFOUND;
+    if (connection_has_collection(connection, HEALTH_COLLECTION)) {
+        rc = kho_get(connection->client, HEALTH_COLLECTION, &item, 1, connection->deadline_ms,
+                     loaded_cb, &loading, NULL);
+        rc = connection_await(connection, rc, &loading.waited);
+    }
+
+    *ret_text = loading.text != NULL ? loading.text : ops_copy("", 1);
+    return rc == KHO_ENOCOLLECTION ? KHO_ENOTFOUND : rc;
 }

@@ -65,6 +65,9 @@ extern const char *const health_directories[HEALTH_DIRECTORIES_MAX];
 #define SOURCE_KEY_PREFIX "kho.source."
 /* This key says that the collection has come from that source through a backup. */
 #define RESTORED_KEY "kho.restored"
+/* These say that the collection is fenced, and that its mirror's copy has been promoted. */
+#define FENCED_KEY   "kho.fenced"
+#define PROMOTED_KEY "kho.promoted"
 
 enum { HEALTH_KEY_SIZE = 80 };
 /* Writes the key `prefix` + `collection` to `ret_key`, and returns `ret_key`. */
@@ -91,5 +94,8 @@ struct kho_item reserved_item(const char *key, const char *value);
 int reserved_put(struct connection *connection, const char *key, char *value);
 /* Writes the text `value` under `key`, and waits. Returns 0 or an error of the put. */
 int reserved_store(struct connection *connection, const char *key, const char *value);
+/* Reads the text under `key`, and waits. Returns 0, KHO_ENOTFOUND, or another error of the get. The
+ * caller frees *ret_text in any case, which is empty after an error. */
+int reserved_load(struct connection *connection, const char *key, char **ret_text);
 
 #endif

@@ -11,9 +11,8 @@
 
 #include <internal/base/family.h>
 
-#include "client/tools/ops/base/text.h"
+#include "client/tools/ops/base/consent.h"
 #include "client/tools/ops/cluster/names.h"
-#include "client/tools/ops/cluster/topology.h"
 #include "client/tools/ops/collection/revival.h"
 #include "client/tools/ops/erasure/ledger.h"
 #include "client/tools/ops/identity/former_names.h"
@@ -130,10 +129,7 @@ int rename_check(struct connection *connection, const struct rename *rename,
 static int load_former_holders(struct ledger *ledger, struct connection *connection,
                                uint64_t dataset, const char *name, struct ops_error *error)
 {
-    struct kho_map map;
-    if (!topology_map(connection->client, &map))
-        return 0;
-
+    const struct kho_map map = policy_map(connection);
     struct datasets holders = identity_former_holders(&map, dataset, name);
     int rc = 0;
     for (size_t i = 0; rc == 0 && i < holders.count; i++)
@@ -145,20 +141,19 @@ static int load_former_holders(struct ledger *ledger, struct connection *connect
 /* Runs revival_check() for a copy that users have filled, if services know a relative under the new
  * name. If two renames replace a collection, that one has given the name up already. */
 static int check_revival(struct ledger *ledger, struct connection *connection, uint32_t id,
-                         const struct rename *rename, struct ops_error *error)
+                         const struct rename *rename, struct ops_error *question,
+                         struct ops_error *error)
 {
     const struct kho_map map = policy_map(connection);
     const struct name_owner owner = kho_map_name(&map, rename->to);
-    struct kho_map_collection from = {.id = 0};
-    for (uint32_t i = 0; i < map.collection_count && from.id != id; i++)
-        kho_map_collection(&map, i, &from);
+    const struct kho_map_collection from = identity_entry(&map, id);
 
     const bool is_self_made =
         !family_is_root(from.dataset) && !from.inherited && from.state == KHO_COLLECTION_LIVE;
     const bool is_known_to_services =
         owner.is_known && (owner.in_use || owner.is_vacant || owner.row.role == NAME_FORMER);
     return is_self_made && is_known_to_services
-               ? revival_check(connection, rename, owner.row.dataset, ledger, error)
+               ? revival_check(connection, rename, owner.row.dataset, ledger, question, error)
                : 0;
 }
 
@@ -189,76 +184,73 @@ static int check_erases_no_held(const struct ledger *ledger, struct connection *
     return rc;
 }
 
-/* Checks a rename in which stored erasures of a copy alone may reach a relative. `ledger` has those
- * of the name's former holders and of revival_check(), and gets the others. */
-static int check_merge(struct ledger *ledger, struct connection *connection,
-                       const uint64_t datasets[2], const struct rename *rename,
-                       struct ops_error *error)
+/* Describes in `question` what the switch would erase although no erasure has deleted it. `gained`
+ * counts the entries that are new to the collection. */
+static void ask_about_erasures(const struct rename *rename, uint64_t at_stake, size_t gained,
+                               struct ops_error *question)
 {
-    struct ledger own = {.count = 0};
-    uint64_t at_stake = 0;
-    int rc = ledger_load(ledger, connection, datasets[TO], error);
-    if (rc == 0 && !rename->erase_again)
-        rc = ledger_count_at_stake(ledger, connection, datasets[FROM], &at_stake, error);
+    struct small_text count;
+    if (at_stake > 0 && gained > 0)
+        ops_fail(question, OPS_EUSAGE,
+                 "'%s' and its copies have %s record%s whose key%s erased under the name '%s', and "
+                 "would lose %s permanently; check that those are the same people",
+                 rename->from, human_count(at_stake, &count), plural(at_stake),
+                 at_stake == 1 ? " was" : "s were", rename->to, at_stake == 1 ? "it" : "them");
+    else if (at_stake > 0)
+        ops_fail(question, OPS_EUSAGE,
+                 "the ledger would permanently erase %s record%s of '%s' or its relatives, which "
+                 "no erasure has deleted; " LEDGER_ADVICE,
+                 human_count(at_stake, &count), plural(at_stake), rename->from);
+    else if (gained > 0)
+        ops_fail(question, OPS_EUSAGE,
+                 "%s key%s erased only in a copy with the name '%s', and the restores of '%s' "
+                 "would lose those records too; another name avoids that",
+                 human_count(gained, &count), gained == 1 ? " was" : "s were", rename->to,
+                 rename->from);
+}
 
-    /* A hold may have records of its own data set's erasures, so only new entries count. */
+/* Lists the records that the switch would erase. `ledger` has the entries of the name's former
+ * holders and of revival_check(), and gets those of both data sets. */
+static int check_erasures(struct ledger *ledger, struct connection *connection,
+                          const uint64_t datasets[2], const struct rename *rename,
+                          struct ops_error *question, struct ops_error *error)
+{
+    const bool joins = datasets[TO] != 0 && datasets[TO] != datasets[FROM];
+    struct ledger own = {.count = 0};
+    int rc = joins ? ledger_load(ledger, connection, datasets[TO], error) : 0;
     if (rc == 0)
         rc = ledger_load(&own, connection, datasets[FROM], error);
+
+    /* A hold may have records of its own data set's erasures, so only new entries count. */
     const size_t gained = ledger_count_beyond(ledger, &own);
-    bool adds = gained > 0 || (datasets[TO] != 0 && ledger_count_beyond(&own, ledger) > 0);
+    const bool adds = gained > 0 || (joins && ledger_count_beyond(&own, ledger) > 0);
     ledger_add_all(ledger, &own);
     ledger_fini(&own);
     if (rc == 0 && adds)
         rc = check_erases_no_held(ledger, connection, datasets[FROM], error);
-    if (rc != 0 || rename->erase_again)
-        return rc;
 
-    /* The erasures in a copy alone would also reach the records that only the backups still have.
-     */
-    struct small_text count;
-    if (at_stake == 0 && gained > 0)
-        return ops_fail(error, OPS_EUSAGE,
-                        "%s key%s erased only in a copy with the name '%s', and the restores of "
-                        "'%s' would lose "
-                        "those records too; choose another name, or add --erase-again",
-                        human_count(gained, &count), gained == 1 ? " was" : "s were", rename->to,
-                        rename->from);
-    if (at_stake == 0)
-        return 0;
-
-    return ops_fail(error, OPS_EUSAGE,
-                    "'%s' and its copies have %s record%s whose key%s erased under the name '%s', "
-                    "and would lose %s permanently; check the names, and add --erase-again if "
-                    "those are the same people",
-                    rename->from, human_count(at_stake, &count), plural(at_stake),
-                    at_stake == 1 ? " was" : "s were", rename->to, at_stake == 1 ? "it" : "them");
+    uint64_t at_stake = 0;
+    ledger->lister = rename->observer;
+    if (rc == 0)
+        rc = ledger_count_at_stake(ledger, connection, datasets[FROM], &at_stake, error);
+    if (rc == 0 && joins)
+        rc = ledger_count_at_stake(ledger, connection, datasets[TO], &at_stake, error);
+    if (question->status == 0)
+        ask_about_erasures(rename, at_stake, gained, question);
+    return rc;
 }
 
-/* Fails if the switch would erase records that no erasure has deleted: those of the first data set
- * under its own ledgers, or those of the second under the ledgers of both. */
-static int check_erasures(struct ledger *ledger, struct connection *connection,
-                          const uint64_t datasets[2], const struct rename *rename,
-                          struct ops_error *error)
+/* Fails with the question, unless the admin has answered it. */
+static int check_consent(const struct rename *rename, const struct ops_error *question,
+                         struct ops_error *error)
 {
-    size_t distinct = datasets[TO] != 0 && datasets[TO] != datasets[FROM] ? 2 : 1;
-    uint64_t at_stake = 0;
-    const char *name = rename->from;
-    int rc = 0;
-    for (size_t i = 0; rc == 0 && i < distinct && !rename->erase_again; i++) {
-        if (i == TO && at_stake == 0)
-            name = rename->to;
-        rc = ledger_load(ledger, connection, datasets[i], error);
-        if (rc == 0)
-            rc = ledger_count_at_stake(ledger, connection, datasets[i], &at_stake, error);
-    }
-    if (rc != 0 || at_stake == 0)
-        return rc;
+    if (rename->erase_again)
+        return consent_check(rename->observer, rename->listed, error);
 
-    struct small_text count;
-    return ops_fail(error, OPS_EUSAGE,
-                    "the ledger would permanently erase %s record%s of '%s' or its trash, which no "
-                    "erasure has deleted, so this needs --erase-again; " LEDGER_ADVICE,
-                    human_count(at_stake, &count), plural(at_stake), name);
+    *error = *question;
+    ops_detail(error, "to erase those records, add --erase-again%s",
+               consent_option(rename->observer).text);
+    return error->status;
 }
 
 /* Adds the entries of both data sets to the ledger, and applies it to the collection `name`. */
@@ -333,30 +325,23 @@ int rename_run(struct connection *connection, const struct rename *rename, struc
     const bool is_trashed = from->state == KHO_COLLECTION_TRASHED;
     const uint32_t id = from->id, replaced_id = connection_collection_id(connection, rename->to);
 
-    struct ledger ledger = {.lister = rename->observer}, merged = {.lister = rename->observer};
-    int rc = load_former_holders(&merged, connection, datasets[FROM], rename->to, error);
+    struct ledger ledger = {.count = 0};
+    struct ops_error question = {.status = 0};
+    int rc = load_former_holders(&ledger, connection, datasets[FROM], rename->to, error);
     if (rc == 0)
-        rc = check_revival(&merged, connection, id, rename, error);
+        rc = check_revival(&ledger, connection, id, rename, &question, error);
 
     /* The ledgers matter only if the collection comes from the trash or succeeds another. */
-    const bool merges = merged.count > 0 || (datasets[TO] != 0 && datasets[TO] != datasets[FROM]);
+    const bool merges = ledger.count > 0 || (datasets[TO] != 0 && datasets[TO] != datasets[FROM]);
     if (rc == 0 && !merges && !is_trashed && datasets[TO] == 0) {
-        ledger_fini(&merged);
+        ledger_fini(&ledger);
         return switch_name(connection, rename, error);
     }
 
-    /* One option answers all these checks, so each lists its keys even after another's refusal. */
-    struct ops_error unreported;
-    if (rc == OPS_EUSAGE)
-        (void)check_erasures(&ledger, connection, datasets, rename, &unreported);
-    else if (rc == 0)
-        rc = check_erasures(&ledger, connection, datasets, rename, error);
-    if (rc == OPS_EUSAGE && merges)
-        (void)check_merge(&merged, connection, datasets, rename, &unreported);
-    else if (rc == 0 && merges)
-        rc = check_merge(&merged, connection, datasets, rename, error);
-    ledger_add_all(&ledger, &merged);
-    ledger_fini(&merged);
+    if (rc == 0)
+        rc = check_erasures(&ledger, connection, datasets, rename, &question, error);
+    if (rc == 0 && question.status != 0)
+        rc = check_consent(rename, &question, error);
 
     /* Apply the ledgers before and after the switch. Either a concurrent erasure then sees the
      * switch, or the second pass sees its entries (R14.12). */

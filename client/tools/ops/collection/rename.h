@@ -9,8 +9,9 @@
 struct rename {
     const char *from; /* the collection's present name, which may be kho.trash.ID */
     const char *to;
-    bool take_over;   /* move a collection that is named `to` to the trash */
-    bool erase_again; /* see rename_run() */
+    bool take_over;     /* move a collection that is named `to` to the trash */
+    bool erase_again;   /* see rename_run() */
+    const char *listed; /* the digest of the keys to which that applies (consent.h), or NULL */
     const struct ops_observer *observer;
 };
 

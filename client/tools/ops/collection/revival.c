@@ -5,12 +5,12 @@
  * that cannot be read fails the check. */
 #include "client/tools/ops/collection/revival.h"
 
-#include "client/lib/object/key.h"
 #include "client/tools/ops/base/escape.h"
 #include "client/tools/ops/base/memory.h"
 #include "client/tools/ops/base/text.h"
-#include "client/tools/ops/cluster/topology.h"
 #include "client/tools/ops/identity/identity.h"
+#include "client/tools/ops/policy/policy.h"
+#include "client/tools/ops/transfer/key_set.h"
 
 /* What the owner's collection has under a key. */
 enum own_record { OWN_NONE, OWN_OTHER_VALUE, OWN_SAME_VALUE };
@@ -26,29 +26,24 @@ struct candidate {
 
 struct search {
     struct ledger erased;         /* the entries of the owner, which is a data set */
-    char owner[KHO_NAME_MAX + 1]; /* its collection, which may be in the trash; else the new name */
-    bool owner_exists, owner_in_use;
+    char owner[KHO_NAME_MAX + 1]; /* its collection, which may be in the trash; else "" */
+    bool owner_in_use;
     bool objects; /* the collections hold objects */
     struct candidate *candidates;
     size_t count;
+    struct key_set indexes; /* of the candidates */
 };
 
 static bool is_candidate(const void *arg, const struct kho_result *record)
 {
     const struct search *search = arg;
-
-    /* Only an object's head counts, because each upload has chunks with other keys. */
-    if (search->objects && !object_key_is_head(record->key, record->key_len))
-        return false;
-
-    /* The version zero matches every erasure of the key. */
-    return ledger_suppresses(&search->erased, record->key, record->key_len,
-                             (struct kho_version){0});
+    return ledger_has_key(&search->erased, record, search->objects);
 }
 
 static void candidate_visit(void *arg, const struct kho_result *record)
 {
     struct search *search = arg;
+    key_set_insert(&search->indexes, record->key, record->key_len)->number = search->count;
     struct candidate *candidate = ARRAY_PUSH(search->candidates, search->count);
     *candidate = (struct candidate){.key = ops_copy(record->key, record->key_len),
                                     .key_len = record->key_len,
@@ -57,21 +52,12 @@ static void candidate_visit(void *arg, const struct kho_result *record)
     memcpy(candidate->hash, record->hash, sizeof candidate->hash);
 }
 
-static int candidate_compare(const void *a, const void *b)
-{
-    const struct candidate *x = a, *y = b;
-    if (x->key_len != y->key_len)
-        return x->key_len < y->key_len ? -1 : 1;
-    return memcmp(x->key, y->key, x->key_len);
-}
-
 static void own_record_visit(void *arg, const struct kho_result *record)
 {
     struct search *search = arg;
-    const struct candidate wanted = {.key = record->key, .key_len = record->key_len};
-    struct candidate *candidate =
-        bsearch(&wanted, search->candidates, search->count, sizeof wanted, candidate_compare);
-    KHO_ASSERT(candidate != NULL);
+    const uint64_t index = key_set_insert(&search->indexes, record->key, record->key_len)->number;
+    KHO_ASSERT(index < search->count);
+    struct candidate *candidate = &search->candidates[index];
 
     /* The erasure would remove a record that is older, and with it the new registration. */
     if (ledger_suppresses(&search->erased, record->key, record->key_len, candidate->version)) {
@@ -88,8 +74,6 @@ static void own_record_visit(void *arg, const struct kho_result *record)
 /* Sets `own` in all candidates, of which there is at least one. */
 static int look_up_own_records(struct search *search, struct connection *connection)
 {
-    qsort(search->candidates, search->count, sizeof *search->candidates, candidate_compare);
-
     struct kho_item *items = abort_if_null(calloc(search->count, sizeof *items));
     for (size_t i = 0; i < search->count; i++)
         items[i] = (struct kho_item){.key = search->candidates[i].key,
@@ -102,24 +86,20 @@ static int look_up_own_records(struct search *search, struct connection *connect
 }
 
 /* Finds the data set's collection in use, or else the one that was last dropped. */
-static void find_owner(struct search *search, struct connection *connection, uint64_t dataset,
-                       const char *to)
+static void find_owner(struct search *search, struct connection *connection, uint64_t dataset)
 {
     struct kho_cluster_info info = {0};
-    struct kho_map map;
-    struct kho_map_collection dropped;
     (void)kho_cluster(connection->client, &info);
     const struct kho_collection_info *current =
         identity_current(info.collections, info.collection_count, dataset);
 
-    const char *name = current != NULL ? current->name : NULL;
-    if (name == NULL && topology_map(connection->client, &map) &&
-        identity_last_dropped(&map, dataset, &dropped))
-        name = dropped.name;
+    const struct kho_map map = policy_map(connection);
+    struct kho_map_collection dropped = {};
+    (void)identity_last_dropped(&map, dataset, &dropped);
 
     search->owner_in_use = current != NULL;
-    search->owner_exists = name != NULL;
-    snprintf(search->owner, sizeof search->owner, "%s", name != NULL ? name : to);
+    snprintf(search->owner, sizeof search->owner, "%s",
+             current != NULL ? current->name : dropped.name);
 }
 
 static int find_candidates(struct search *search, struct connection *connection,
@@ -134,7 +114,8 @@ static int find_candidates(struct search *search, struct connection *connection,
     if (rc != 0)
         return ops_fail(error, rc, "cannot list '%s': %s", rename->from, ops_strerror(rc));
 
-    rc = search->count > 0 && search->owner_exists ? look_up_own_records(search, connection) : 0;
+    rc =
+        search->count > 0 && search->owner[0] != '\0' ? look_up_own_records(search, connection) : 0;
     if (rc != 0)
         return ops_fail(error, rc, "cannot read '%s': %s", search->owner, ops_strerror(rc));
     return 0;
@@ -149,32 +130,29 @@ static size_t name_candidates(const struct search *search, enum own_record own,
     for (size_t i = 0; i < search->count; i++) {
         const struct candidate *one = &search->candidates[i];
         if (one->own == own)
-            ops_warn(rename->observer, "erased key: %s", key_escape(one->key, one->key_len, &text));
+            ops_list(rename->observer, "erased key: %s", key_escape(one->key, one->key_len, &text));
         count += one->own == own;
     }
     return count;
 }
 
-static int check_consent(const struct search *search, const struct rename *rename,
-                         struct ops_error *error)
+static int judge_candidates(const struct search *search, const struct rename *rename,
+                            struct ops_error *question, struct ops_error *error)
 {
     struct small_text text;
-    size_t count = rename->erase_again ? 0 : name_candidates(search, OWN_NONE, rename);
+    size_t count = name_candidates(search, OWN_NONE, rename);
     if (count > 0) {
-        ops_fail(
-            error, OPS_EUSAGE,
-            "'%s' would bring back %s %s%s erased under the name '%s'; choose another name, or add "
-            "--erase-again to erase each such copy permanently",
-            rename->from, human_count(count, &text), search->objects ? "object" : "record",
-            count == 1 ? " that was" : "s that were", rename->to);
+        ops_fail(question, OPS_EUSAGE,
+                 "'%s' would bring back %s %s%s erased under the name '%s'; choose another name",
+                 rename->from, human_count(count, &text), search->objects ? "object" : "record",
+                 count == 1 ? " that was" : "s that were", rename->to);
         if (search->owner_in_use)
-            ops_detail(error, "to keep a new registration, first store it in '%s' too",
+            ops_detail(question, "to keep a new registration, first store it in '%s' too",
                        search->owner);
         else
             ops_detail(
-                error,
+                question,
                 "to keep a new registration, delete it, and store it again after the rename");
-        return OPS_EUSAGE;
     }
 
     /* These cannot be erased, because the entry would also suppress the new registration. No
@@ -192,19 +170,19 @@ static int check_consent(const struct search *search, const struct rename *renam
 }
 
 int revival_check(struct connection *connection, const struct rename *rename, uint64_t owner,
-                  struct ledger *ledger, struct ops_error *error)
+                  struct ledger *ledger, struct ops_error *question, struct ops_error *error)
 {
     const struct kho_collection_info *from = connection_collection(connection, rename->from);
     if (from == NULL)
         return ops_no_collection(error, rename->from);
 
     struct search search = {.objects = from->objects};
-    find_owner(&search, connection, owner, rename->to);
+    find_owner(&search, connection, owner);
     int rc = ledger_load(&search.erased, connection, owner, error);
     if (rc == 0 && search.erased.count > 0)
         rc = find_candidates(&search, connection, rename, error);
     if (rc == 0)
-        rc = check_consent(&search, rename, error);
+        rc = judge_candidates(&search, rename, question, error);
 
     for (size_t i = 0; i < search.count; i++) {
         const struct candidate *one = &search.candidates[i];
@@ -214,6 +192,7 @@ int revival_check(struct connection *connection, const struct rename *rename, ui
     }
 
     free(search.candidates);
+    key_set_fini(&search.indexes);
     ledger_fini(&search.erased);
     return rc;
 }

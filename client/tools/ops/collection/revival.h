@@ -15,13 +15,13 @@
  * with that data set's collection in use, or else with the one that was last dropped. It changes
  * nothing in the cluster, and returns 0, an error of libkho, or OPS_EUSAGE:
  *
- * - If that collection lacks such a key, the call fails unless `erase_again` is set. It then
- *   adds an entry to `ledger` that suppresses the record.
+ * - If that collection lacks such a key, the call lists it, and adds an entry to `ledger` that
+ *   suppresses the record. `question` then has the refusal for an admin who has not consented.
  * - If it has stored the key again, the call fails, unless the record has the same value and is
  *   newer than the erasure. The values of objects are not compared.
  *
  * It lists all keys of rename->from, unless the name has no erasures. */
 int revival_check(struct connection *connection, const struct rename *rename, uint64_t owner,
-                  struct ledger *ledger, struct ops_error *error);
+                  struct ledger *ledger, struct ops_error *question, struct ops_error *error);
 
 #endif

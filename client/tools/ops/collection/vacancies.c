@@ -6,10 +6,10 @@
 #include "client/tools/ops/base/memory.h"
 #include "client/tools/ops/cluster/names.h"
 #include "client/tools/ops/cluster/reserved.h"
-#include "client/tools/ops/cluster/topology.h"
 #include "client/tools/ops/copy/collection_name.h"
 #include "client/tools/ops/erasure/walk.h"
 #include "client/tools/ops/identity/former_names.h"
+#include "client/tools/ops/policy/policy.h"
 
 struct note {
     char name[COLLECTION_NAME_SIZE];
@@ -74,10 +74,7 @@ static bool is_shared(const struct kho_map *map, const struct note *note)
 static void warn_of_shared(const struct connection *connection, struct notes *notes,
                            const struct ops_observer *observer)
 {
-    struct kho_map map;
-    if (!topology_map(connection->client, &map))
-        return;
-
+    const struct kho_map map = policy_map(connection);
     for (uint32_t i = 0; i < map.collection_count; i++) {
         struct kho_map_collection one;
         kho_map_collection(&map, i, &one);

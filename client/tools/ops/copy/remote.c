@@ -279,9 +279,7 @@ int remote_report(struct remote *remote, const char *prefix, const char *collect
     return rc;
 }
 
-/* Reads a record of kho.health. If it is absent, the call succeeds and the value is empty. The
- * caller releases *ret_got in any case. */
-static int read_health(struct remote *remote, const char *prefix, const char *name,
+int remote_read_health(struct remote *remote, const char *prefix, const char *name,
                        struct kho_completion *ret_got, struct kho_result *ret_result)
 {
     char key[HEALTH_KEY_SIZE];
@@ -298,7 +296,7 @@ int remote_read_report(struct remote *remote, const char *prefix, const char *na
 {
     struct kho_completion got;
     struct kho_result report;
-    int rc = read_health(remote, prefix, name, &got, &report);
+    int rc = remote_read_health(remote, prefix, name, &got, &report);
     if (!run_record_decode(report.value, report.value_len, ret_record))
         *ret_record = (struct run_record){.point = 0};
     kho_completions_release(&got, 1);
@@ -335,6 +333,24 @@ void remote_log_source(struct remote *remote, const char *collection, const uint
     kho_completions_release(&got, 1);
 }
 
+int remote_log_absence(struct remote *remote, const char *collection, const char *key,
+                       uint64_t since_ms)
+{
+    /* The actor is the only text that the log keeps of a request. */
+    char *actor = ops_format("%llu", (unsigned long long)since_ms);
+    const struct kho_item item = reserved_item(key, NULL);
+    const struct kho_request stat = {.operation = KHO_OP_STAT,
+                                     .collection = collection,
+                                     .items = &item,
+                                     .count = 1,
+                                     .actor = actor};
+    struct kho_completion got;
+    const int rc = remote_call(remote, stat, &got);
+    kho_completions_release(&got, 1);
+    free(actor);
+    return rc == KHO_ENOTFOUND ? 0 : rc;
+}
+
 void remote_declare_lost(struct remote *remote, const uint8_t cluster[16])
 {
     char key[HEALTH_KEY_SIZE];
@@ -347,7 +363,8 @@ uint64_t remote_declared_lost_ms(struct remote *remote, const uint8_t cluster[16
     char key[HEALTH_KEY_SIZE], digits[24] = "";
     struct kho_completion got;
     struct kho_result stored;
-    (void)read_health(remote, cluster_key(HEALTH_PREFIX_LOST, cluster, key), "", &got, &stored);
+    (void)remote_read_health(remote, cluster_key(HEALTH_PREFIX_LOST, cluster, key), "", &got,
+                             &stored);
     if (stored.value_len > 0 && stored.value_len < sizeof digits)
         memcpy(digits, stored.value, stored.value_len);
     kho_completions_release(&got, 1);
@@ -360,10 +377,35 @@ static bool is_waived(struct remote *remote, const char *prefix, const char *nam
     char key[HEALTH_KEY_SIZE];
     struct kho_completion got;
     struct kho_result waiver;
-    (void)read_health(remote, HEALTH_PREFIX_WAIVER, health_key(prefix, name, key), &got, &waiver);
+    (void)remote_read_health(remote, HEALTH_PREFIX_WAIVER, health_key(prefix, name, key), &got,
+                             &waiver);
     bool waived = run_record_is_waived(record, waiver.value, waiver.value_len);
     kho_completions_release(&got, 1);
     return waived;
+}
+
+int remote_read_mirrored_ms(struct remote *remote, const char *collection, uint64_t *ret_ms)
+{
+    struct kho_completion got;
+    struct kho_result stored;
+    struct mirror_record own;
+    uint64_t until_ms = UINT64_MAX;
+    int rc = remote_read_health(remote, HEALTH_PREFIX_MIRROR, collection, &got, &stored);
+    if (mirror_record_decode(stored.value, stored.value_len, &own) && !own.is_target)
+        until_ms = own.copied_until_ms;
+    kho_completions_release(&got, 1);
+
+    /* The collection's report is that of only one mirror, which may hide another one. */
+    for (size_t i = 0; rc == 0 && i < HEALTH_TARGETS_MAX; i++) {
+        struct run_record target;
+        rc = remote_read_report(remote, HEALTH_TARGET_MIRROR, health_targets[i], &target);
+        if (target.point != 0 &&
+            !is_waived(remote, HEALTH_TARGET_MIRROR, health_targets[i], &target))
+            until_ms = kho_min(until_ms, target.started_at_ms);
+    }
+
+    *ret_ms = until_ms == UINT64_MAX ? 0 : kho_max(until_ms, 1);
+    return rc;
 }
 
 void remote_report_target(struct remote *remote, const char *prefix, const char *target,

@@ -72,7 +72,11 @@ int remote_prepare(struct remote *remote, const char *name);
  * outcome is ignored, so a cluster that is down does not delay the caller. */
 int remote_report(struct remote *remote, const char *prefix, const char *collection, char *text,
                   bool wait);
-/* Reads such a status. *ret_record is zero if there is no valid one. */
+/* Reads the record `prefix` + `name` of kho.health. If it is absent, the call succeeds and the
+ * value is empty. The caller releases *ret_got in any case. */
+int remote_read_health(struct remote *remote, const char *prefix, const char *name,
+                       struct kho_completion *ret_got, struct kho_result *ret_result);
+/* Reads a job's status. *ret_record is zero if there is no valid one. */
 int remote_read_report(struct remote *remote, const char *prefix, const char *name,
                        struct run_record *ret_record);
 /* Does the same for a report that the caller updates. It keeps record->dataset, and treats a report
@@ -83,6 +87,13 @@ int remote_resume_report(struct remote *remote, const char *prefix, const char *
  * cluster (audit/archive/sites.h). It writes no record. */
 void remote_log_source(struct remote *remote, const char *collection, const uint8_t cluster[16],
                        bool is_restored);
+/* Tries to leave an entry with FENCED_KEY or PROMOTED_KEY there. No mirror's copy of the collection
+ * has served before `since_ms`, which is 0 if it has no mirror. */
+int remote_log_absence(struct remote *remote, const char *collection, const char *key,
+                       uint64_t since_ms);
+/* Finds the time up to which all mirrors of a collection have reported that their copies follow it.
+ * That is 0 if it has no mirror. */
+int remote_read_mirrored_ms(struct remote *remote, const char *collection, uint64_t *ret_ms);
 /* Tries to store that an admin has just declared another cluster lost. */
 void remote_declare_lost(struct remote *remote, const uint8_t cluster[16]);
 /* Returns the time of the latest such declaration, or 0 if none can be read. */

@@ -28,30 +28,14 @@ enum { ROTATION_VALID_S = 15 * 24 * 3600 }; /* a national rotation can take two 
 
 /* --- The records in kho.health ---------------------------------------------------------------- */
 
-struct reading {
-    struct run_record record;
-    bool valid;
-    struct waited_status waited;
-};
-
-static void read_cb(struct kho *client, const struct kho_result *results, size_t count, void *arg)
-{
-    struct reading *reading = arg;
-    reading->valid = count == 1 && results->status == 0 &&
-                     run_record_decode(results->value, results->value_len, &reading->record);
-    waited_status_cb(client, 0, &reading->waited);
-}
-
 static struct run_record record_load(struct connection *connection, const char *key)
 {
-    const struct kho_item item = reserved_item(key, NULL);
-    struct reading reading = {.valid = false};
-    if (connection_has_collection(connection, HEALTH_COLLECTION)) {
-        int rc =
-            kho_get(connection->client, HEALTH_COLLECTION, &item, 1, 0, read_cb, &reading, NULL);
-        (void)connection_await(connection, rc, &reading.waited);
-    }
-    return reading.valid ? reading.record : (struct run_record){.point = 0};
+    char *text;
+    struct run_record record;
+    const bool is_valid = reserved_load(connection, key, &text) == 0 &&
+                          run_record_decode(text, strlen(text), &record);
+    free(text);
+    return is_valid ? record : (struct run_record){.point = 0};
 }
 
 static bool record_store(struct connection *connection, const char *key, struct run_record record)

@@ -177,6 +177,12 @@ static struct version erased_below(const struct ledger *ledger, const void *key,
     return below;
 }
 
+bool ledger_has_key(const struct ledger *ledger, const struct kho_result *record, bool objects)
+{
+    return (!objects || object_key_is_head(record->key, record->key_len)) &&
+           ledger_suppresses(ledger, record->key, record->key_len, (struct kho_version){0});
+}
+
 struct kho_version ledger_erased_below(const struct ledger *ledger, const void *key, size_t key_len)
 {
     const struct version below = erased_below(ledger, key, key_len);
@@ -715,7 +721,7 @@ static void count_visit(void *arg, const struct kho_result *record)
     counting->count++;
     if (counting->lister != NULL &&
         (!counting->objects || object_key_is_head(record->key, record->key_len)))
-        ops_warn(counting->lister, "an erasure covers this key of %s: %s", counting->name,
+        ops_list(counting->lister, "an erasure covers this key of %s: %s", counting->name,
                  key_escape(record->key, record->key_len, &text));
 }
 

@@ -85,6 +85,9 @@ void ledger_add_above(struct ledger *ledger, const void *key, size_t key_len,
  * erasure of the key. Never ask this about the records of a hold. */
 bool ledger_suppresses(const struct ledger *ledger, const void *key, size_t key_len,
                        struct kho_version version);
+/* Returns true if the record's key has been erased, whatever its version is. Of `objects`, only
+ * the heads count, because each upload has chunks with other keys. */
+bool ledger_has_key(const struct ledger *ledger, const struct kho_result *record, bool objects);
 /* Returns the version below which the key's values are erased, or zero. */
 struct kho_version ledger_erased_below(const struct ledger *ledger, const void *key,
                                        size_t key_len);

@@ -22,7 +22,7 @@ static bool had_name(const struct kho_map *map, const struct kho_map_collection 
         if (one.dataset == ledger->dataset && strcmp(one.former_name, name) == 0)
             return true;
     }
-    return ledger_orphan_hash(ledger->name) == name_hash(name) ||
+    return identity_is_named_after(ledger->name, name) ||
            name_marker_records(ledger->name, name, ledger->dataset);
 }
 
@@ -125,11 +125,7 @@ static void holders_note(const struct timeline *timeline, uint64_t dataset, stru
 struct datasets timeline_former_holders(const struct timeline *timeline, uint64_t dataset)
 {
     /* The list begins with the data set and those that continue it, which are removed below. */
-    struct datasets found = {.count = 0};
-    for (unsigned i = 0; dataset != 0 && i <= SUCCESSORS_MAX; i++) {
-        dataset_note(&found, dataset);
-        dataset = timeline_successor(timeline, dataset);
-    }
+    struct datasets found = timeline_lineage(timeline, dataset);
     const size_t own = found.count;
 
     /* A copy can be moved aside or merged in its turn, so the list grows while it is read. */

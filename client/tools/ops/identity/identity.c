@@ -59,6 +59,14 @@ bool identity_last_dropped(const struct kho_map *map, uint64_t dataset,
     return found;
 }
 
+struct kho_map_collection identity_entry(const struct kho_map *map, uint32_t id)
+{
+    struct kho_map_collection one = {};
+    for (uint32_t i = 0; i < map->collection_count && one.id != id; i++)
+        kho_map_collection(map, i, &one);
+    return one.id == id ? one : (struct kho_map_collection){};
+}
+
 uint64_t identity_dataset_of(const struct kho_map *map, const char *name)
 {
     const struct name_owner owner = kho_map_name(map, name);
@@ -189,11 +197,9 @@ static bool renews(const struct timeline *timeline, const struct sighting *last,
     return true;
 }
 
-/* Returns the first sighting of the data set that directly continues another, or NULL. `last` is
- * the latest sighting of that other one, or NULL. */
-static const struct sighting *successor_find(const struct timeline *timeline,
-                                             const struct sighting *last)
+uint64_t timeline_successor(const struct timeline *timeline, uint64_t dataset)
 {
+    const struct sighting *last = timeline_last_of(timeline, dataset);
     const struct sighting *merged = NULL, *renewed = NULL;
     SIGHTING_FOREACH (one, timeline) {
         if (last == NULL || !counts(one) || !seen_later(one, last))
@@ -208,36 +214,31 @@ static const struct sighting *successor_find(const struct timeline *timeline,
             renewed = one;
     }
 
-    return merged != NULL && !family_is_copy(merged->dataset, last->dataset) ? merged : renewed;
+    if (merged != NULL && !family_is_copy(merged->dataset, last->dataset))
+        return merged->dataset;
+    return renewed != NULL ? renewed->dataset : 0;
 }
 
-uint64_t timeline_successor(const struct timeline *timeline, uint64_t dataset)
+struct datasets timeline_lineage(const struct timeline *timeline, uint64_t dataset)
 {
-    const struct sighting *successor =
-        successor_find(timeline, timeline_last_of(timeline, dataset));
-    return successor != NULL ? successor->dataset : 0;
+    struct datasets lineage = {};
+    while (dataset_note(&lineage, dataset))
+        dataset = timeline_successor(timeline, dataset);
+    return lineage;
 }
 
 uint64_t timeline_last_successor(const struct timeline *timeline, uint64_t dataset)
 {
-    for (unsigned i = 0; i < SUCCESSORS_MAX; i++) {
-        uint64_t successor = timeline_successor(timeline, dataset);
-        if (successor == 0)
-            break;
-        dataset = successor;
-    }
-    return dataset;
+    const struct datasets lineage = timeline_lineage(timeline, dataset);
+    const uint64_t last = lineage.count > 0 ? lineage.ids[lineage.count - 1] : 0;
+    free(lineage.ids);
+    return last;
 }
 
 struct datasets timeline_successors(const struct timeline *timeline,
                                     const struct sighting *sighting)
 {
-    struct datasets successors = {.count = 0};
-    uint64_t dataset = sighting->dataset;
-    for (unsigned i = 0; dataset != 0 && i <= SUCCESSORS_MAX; i++) {
-        dataset_note(&successors, dataset);
-        dataset = timeline_successor(timeline, dataset);
-    }
+    struct datasets successors = timeline_lineage(timeline, sighting->dataset);
 
     /* The collection itself may have left its data set, which has then continued without it. */
     SIGHTING_FOREACH (one, timeline)

@@ -34,6 +34,8 @@ const struct kho_collection_info *identity_current(const struct kho_collection_i
  * latest settings and grants of a dropped data set. Returns false if the trash has none. */
 bool identity_last_dropped(const struct kho_map *map, uint64_t dataset,
                            struct kho_map_collection *ret_entry);
+/* Returns the map's entry with this id, or a zeroed one. */
+struct kho_map_collection identity_entry(const struct kho_map *map, uint32_t id);
 /* Returns the data set that has the name, or that a relative would continue under it, or 0. */
 uint64_t identity_dataset_of(const struct kho_map *map, const char *name);
 
@@ -82,6 +84,8 @@ const struct sighting *timeline_last_of(const struct timeline *timeline, uint64_
 
 /* Returns the data set that directly continues `dataset`, or 0. */
 uint64_t timeline_successor(const struct timeline *timeline, uint64_t dataset);
+/* Returns `dataset`, and then each one that continues the previous one. */
+struct datasets timeline_lineage(const struct timeline *timeline, uint64_t dataset);
 /* Returns the data set that continues `dataset` today, which is usually that one itself. A data set
  * is continued by one into which a take-over has merged it. If it has vanished, it is continued by
  * the next one that its own cluster has created or backed up under its last name. A rename passes

@@ -9,8 +9,6 @@
 #include "client/tools/ops/base/memory.h"
 #include "client/tools/ops/identity/identity.h"
 
-enum { SUCCESSORS_MAX = 256 }; /* ends a search that forged sightings lead in a circle */
-
 #define SIGHTING_FOREACH(one, timeline)                                                            \
     for (const struct sighting *one = (timeline)->sightings;                                       \
          (one) != NULL && (one) < (timeline)->sightings + (timeline)->count; (one)++)
@@ -49,14 +47,15 @@ static inline bool used_after(const struct sighting *one, const struct sighting 
            (!is_trashed(one) || one->until_ms + SECOND_MS > earlier->from_ms);
 }
 
-/* Adds a data set, unless it is known already, or 0. */
-static inline void dataset_note(struct datasets *datasets, uint64_t dataset)
+/* Adds a data set and returns true, unless it is known already, or 0. */
+static inline bool dataset_note(struct datasets *datasets, uint64_t dataset)
 {
     for (size_t i = 0; i < datasets->count; i++)
         if (datasets->ids[i] == dataset)
-            return;
+            return false;
     if (dataset != 0)
         *ARRAY_PUSH(datasets->ids, datasets->count) = dataset;
+    return dataset != 0;
 }
 
 #endif

@@ -28,8 +28,9 @@ struct mirror_options {
      * is renamed. An empty list selects every LIVE collection, including future ones. */
     const char *const *names;
     struct target source, target;
-    bool once;        /* end when the copies have caught up, and do not wait long for a cluster */
-    bool reinstate;   /* copy the records that are newer than erasures which the source lacks */
+    bool once;          /* end when the copies have caught up, and do not wait long for a cluster */
+    bool reinstate;     /* copy the records that are newer than erasures which the source lacks */
+    const char *listed; /* the digests of their keys (consent.h), or NULL */
     bool same_people; /* a namesake in the target may join its source's family, although it is used
                        */
     bool take_over;   /* replace a collection in the target that is not this mirror's copy */

@@ -57,7 +57,8 @@ struct unshared {
     bool objects;   /* that collection holds objects */
     uint64_t count; /* of its records or objects that only the target has erased */
     bool is_denied; /* the source lacks erasures, which the mirror has no right to store there */
-    double until_s; /* how long the result is used */
+    struct small_text listed; /* the consent_option() for those records, if it can keep them all */
+    double until_s;           /* how long the result is used */
 };
 
 /* The work on one data set. */

@@ -21,6 +21,7 @@
 #include "client/tools/ops/base/escape.h"
 #include "client/tools/ops/base/text.h"
 #include "client/tools/ops/cluster/names.h"
+#include "client/tools/ops/cluster/reserved.h"
 #include "client/tools/ops/copy/copy.h"
 #include "client/tools/ops/erasure/walk.h"
 #include "client/tools/ops/identity/identity.h"
@@ -280,11 +281,15 @@ static int check_rights(struct track *track, const struct view *view)
 
     /* The copy counts as promoted if this mirror has completed it from the source's present
      * collection, and it is now LIVE instead of MIRRORED. */
+    const bool was_known = track->promoted;
     track->promoted = view->source != NULL && view->current != NULL &&
                       view->current->state == KHO_COLLECTION_LIVE && state->copy_id != 0 &&
                       follows_source(track) && state->source_id == view->source->id;
     if (track->promoted)
         session_report(track, true);
+    if (track->promoted && !was_known)
+        (void)remote_log_absence(&track->mirror->source.remote, track->name, PROMOTED_KEY,
+                                 kho_max(state->copied_until_ms, 1));
 
     if (!track->promoted && source_is_superseded(track))
         return ops_fail(track->mirror->error, KHO_ECOLLECTIONEXISTS,

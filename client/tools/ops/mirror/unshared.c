@@ -9,8 +9,8 @@
 #include <internal/base/family.h>
 
 #include "client/lib/object/key.h"
+#include "client/tools/ops/base/consent.h"
 #include "client/tools/ops/base/escape.h"
-#include "client/tools/ops/base/text.h"
 #include "client/tools/ops/copy/copy.h"
 
 /* A result lasts this many seconds, plus this multiple of the time that the check has taken. A
@@ -22,10 +22,10 @@ struct search {
     struct ledger entries;             /* those that only the target has */
     struct ledger shared;              /* those of them that concern the whole family */
     bool objects;                      /* the collection holds objects */
-    bool reinstate;                    /* a record that is newer than its entry does not count */
     bool is_denied;                    /* the mirror has no right to store `shared` */
     uint64_t count;                    /* of the records or objects under `entries` */
-    const struct ops_observer *lister; /* gets their keys, or is NULL */
+    bool has_older;                    /* one of those is older than its entry */
+    struct ops_observer lister;        /* gets their keys */
     char listed[COLLECTION_NAME_SIZE]; /* the source's collection that has them */
 };
 
@@ -76,17 +76,18 @@ static bool is_suppressed(const void *arg, const struct kho_result *record)
     if (search->objects && !object_key_is_head(record->key, record->key_len))
         return false;
     return ledger_suppresses(&search->entries, record->key, record->key_len, record->version) ||
-           (!search->reinstate &&
-            ledger_is_unknown_to(&search->entries, &search->known, record->key, record->key_len));
+           ledger_is_unknown_to(&search->entries, &search->known, record->key, record->key_len);
 }
 
 static void record_visit(void *arg, const struct kho_result *record)
 {
     struct search *search = arg;
     struct key_text text;
-    ops_warn(search->lister, "only the target has erased this key of %s: %s", search->listed,
+    ops_list(&search->lister, "only the target has erased this key of %s: %s", search->listed,
              key_escape(record->key, record->key_len, &text));
     search->count++;
+    search->has_older |=
+        ledger_suppresses(&search->entries, record->key, record->key_len, record->version);
 }
 
 /* Counts the records of a source's collection that search->entries suppresses. */
@@ -111,26 +112,31 @@ static int find_records(const struct track *track, const struct kho_collection_i
                         walk_list_in_lanes(walk, connection, search->listed));
 }
 
-/* Stores search->shared in the source, where an import could otherwise bring those people back
- * (R14.20). They go to the ledger of the family's root, and no relative may have such a record. */
-static int share_entries(const struct track *track, uint32_t source_id, struct search *search)
+/* Counts the records in the source's relatives too, because search->shared will reach them. */
+static int find_in_relatives(const struct track *track, uint32_t source_id, struct search *search)
 {
-    struct mirror *mirror = track->mirror;
-    const struct kho_policy *policy = &mirror->source.policy;
-    const uint64_t own = track->claim.dataset;
+    const struct kho_policy *policy = &track->mirror->source.policy;
     int rc = 0;
     for (size_t i = 0; rc == 0 && i < policy->collection_count; i++) {
         const struct kho_collection_info *one = &policy->collections[i];
-        if (one->kind == KHO_COLLECTION_ORDINARY && family_same(one->dataset, own) &&
+        if (one->kind == KHO_COLLECTION_ORDINARY &&
+            family_same(one->dataset, track->claim.dataset) &&
             one->state != KHO_COLLECTION_FILLING && one->id != source_id)
             rc = find_records(track, one, search);
     }
+    return rc;
+}
 
-    if (rc == 0 && search->count == 0)
-        rc = ledger_store(&search->shared, mirror->source.remote.connection,
-                          ledger_root_of(policy, own), mirror->error);
-    search->is_denied = rc == KHO_EDENIED && search->count == 0;
-    return rc == KHO_EDENIED ? 0 : rc;
+/* Stores search->shared in the source, where an import could otherwise bring those people back
+ * (R14.20). They go to the ledger of the family's root. */
+static int share_entries(const struct track *track, struct search *search)
+{
+    const struct side *source = &track->mirror->source;
+    const int rc =
+        ledger_store(&search->shared, source->remote.connection,
+                     ledger_root_of(&source->policy, track->claim.dataset), track->mirror->error);
+    search->is_denied = rc == KHO_EDENIED;
+    return search->is_denied ? 0 : rc;
 }
 
 int unshared_check(struct track *track, const struct kho_collection_info *source)
@@ -143,13 +149,25 @@ int unshared_check(struct track *track, const struct kho_collection_info *source
         return 0;
 
     /* Keys are personal data, so they stay out of a daemon's log. */
-    struct search search = {.reinstate = mirror->options->reinstate,
-                            .lister = mirror->options->once ? mirror->options->observer : NULL};
+    const struct mirror_options *options = mirror->options;
+    struct search search = {};
+    uint64_t digest = 0;
+    if (options->once) {
+        search.lister = *options->observer;
+        search.lister.listed = &digest;
+    }
+
     int rc = find_entries(track, &search);
     if (rc == 0 && search.entries.count > 0)
         rc = find_records(track, source, &search);
     if (rc == 0 && search.shared.count > 0)
-        rc = share_entries(track, source->id, &search);
+        rc = find_in_relatives(track, source->id, &search);
+
+    if (options->reinstate && !search.has_older &&
+        consent_check(&search.lister, options->listed, NULL) == 0)
+        search.count = 0;
+    if (rc == 0 && search.shared.count > 0 && search.count == 0)
+        rc = share_entries(track, &search);
     ledger_fini(&search.known);
     ledger_fini(&search.entries);
     ledger_fini(&search.shared);
@@ -163,6 +181,7 @@ int unshared_check(struct track *track, const struct kho_collection_info *source
                           .objects = search.objects,
                           .count = search.count,
                           .is_denied = search.is_denied,
+                          .listed = consent_option(search.has_older ? NULL : &search.lister),
                           .until_s = ended_s + RESULT_S + RESULT_FACTOR * (ended_s - began_s)};
     return 0;
 }
@@ -185,7 +204,8 @@ int unshared_refuse(const struct track *track)
         track->mirror->error, KHO_ENOTDELETED,
         "a new copy would lack or revive %" PRIu64 " %s%s that only the target has erased; "
         "repeat those erasures in the source, or write each record that must stay there again, "
-        "and run 'kho mirror sync --reinstate' ('If a new copy is refused' in the mirror's "
+        "and run 'kho mirror sync --reinstate%s' ('If a new copy is refused' in the mirror's "
         "guide)",
-        result->count, result->objects ? "object" : "record", plural(result->count));
+        result->count, result->objects ? "object" : "record", plural(result->count),
+        result->listed.text);
 }

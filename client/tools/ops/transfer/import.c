@@ -52,7 +52,7 @@ struct import {
     struct import_forecast forecast; /* only for a plan */
     uint32_t collection_id;          /* what the name meant at the start */
     bool has_groups;                 /* the collection has a separator */
-    struct kho_version accepted;     /* above the erasures that were known at the start */
+    uint64_t newest; /* the counter of the latest erasure that was known at the start */
     struct import_source source;
     /* Each key has the number of its last record. In input that is read only once, a key whose
      * record this import has stored has that value's fingerprint instead, and one whose
@@ -623,7 +623,8 @@ static void preview_key(const struct import *im)
 static struct kho_version record_version(const struct import *im)
 {
     const struct kho_version proven = im->record.after_erasure;
-    return im->options->reinstate && proven.counter <= im->accepted.counter ? im->accepted : proven;
+    const struct kho_version accepted = {kho_min(im->options->listed, im->newest), UINT32_MAX};
+    return im->options->reinstate && proven.counter <= accepted.counter ? accepted : proven;
 }
 
 static bool record_is_erased(const struct import *im)
@@ -938,21 +939,21 @@ static void consider_origin(struct import *im)
 
     const uint64_t exported = im->source.reader.splitter.dataset;
     const struct datasets origins = names_follow_dataset(guard->connection, exported);
-    if (exported != 0 && origins.count == 0)
-        ops_warn(im->options->observer,
-                 "this cluster does not know the exported collection, so people who were erased "
-                 "there after the export would return; to get its ledger, restore it with 'kho "
-                 "restore' before the import, or else repeat those erasures here");
-
-    struct ops_error failure;
     const uint64_t own = ledger_dataset_of(guard->connection, guard->collection);
+    struct ops_error failure;
     int rc = 0;
+    if (exported != 0 && origins.count == 0 && !im->options->accept_lost_files)
+        rc =
+            ops_fail(&failure, OPS_EUSAGE,
+                     "this cluster does not know the exported collection, and so lacks its ledger; "
+                     "to get that, first restore the collection with 'kho restore', or add "
+                     "--accept-lost-files, and repeat the erasures since the export here");
     for (size_t i = 0; rc == 0 && i < origins.count; i++)
         if (!family_same(origins.ids[i], own))
             rc = ledger_load(&guard->view.found, guard->connection, origins.ids[i], &failure);
     free(origins.ids);
 
-    im->accepted = ledger_view_newest(&guard->view);
+    im->newest = ledger_view_newest(&guard->view).counter;
     if (rc == 0 || (rc == KHO_EDENIED && im->options->reinstate))
         return;
 
@@ -974,7 +975,7 @@ static struct import *import_create(const struct import_options *options,
     ret_result->key_count = 0;
     error->status = 0;
     if (options->guard != NULL)
-        im->accepted = ledger_view_newest(&options->guard->view);
+        im->newest = ledger_view_newest(&options->guard->view).counter;
     import_source_init(&im->source, options);
     return im;
 }

@@ -28,8 +28,10 @@ struct import_options {
     /* It leaves out the erased keys, and has had a guard_check(). NULL is allowed. */
     struct guard *guard;
     bool skip_erased; /* the erased keys are not named, and do not make the result incomplete */
-    bool reinstate;   /* the erasures that `guard` knows at the start leave nothing out */
-    bool erasable;    /* the collection has or can get erasures, so `guard` must admit each write */
+    bool reinstate;   /* the erasures up to the version counter `listed` leave nothing out */
+    uint64_t listed;
+    bool accept_lost_files; /* the cluster may lack the ledger of an exported collection */
+    bool erasable; /* the collection has or can get erasures, so `guard` must admit each write */
     /* Is called for each failure that does not end the import. failure->status is OPS_EFAILED for
      * an invalid record or a repeated key, OPS_EUNHEALTHY for a record that was stored
      * despite its erasure, and otherwise the error from writing the record. */

@@ -129,6 +129,7 @@ static int run(struct job *job, struct ops_error *error)
                                      .once = state->once,
                                      .take_over = args_flag(args, "take-over"),
                                      .reinstate = args_flag(args, "reinstate"),
+                                     .listed = args_text(args, "listed"),
                                      .same_people = args_flag(args, "same-people"),
                                      .event = event_cb,
                                      .proceed = proceed_cb,

@@ -4,9 +4,12 @@
  * map that did it. The nodes' events between two maps then have the exact time.
  *
  * Failure: without such an event, the period reaches to the map that is further out. A site that is
- * cut off logs no outage, and another may take over long before the fence. No event can rule that
- * out, so each period reaches back to the time when the data set last came into service. */
+ * cut off logs no outage, and another may take over long before the fence. Unless a mirror dates
+ * that, or the fence was called off, the period therefore reaches back to the time when the data
+ * set last came into service. */
 #include "client/tools/ops/audit/archive/sites.h"
+
+#include <stdlib.h>
 
 #include <internal/base/family.h>
 #include <internal/base/quantities.h>
@@ -99,25 +102,41 @@ static bool is_of_dataset(const struct maps *maps, uint32_t collection, uint64_t
     return false;
 }
 
-/* Returns true if an admin has looked up a key (reserved.h) in the data set of a turn. `collection`
- * is the id of the one that counts, or 0 for any. */
+/* Finds the look-ups of a key (reserved.h) under a turn's name. Call search_fini() afterwards. */
+static void lookups_find(const struct search *search, const struct turn *turn, const char *text,
+                         struct period period, struct search *ret)
+{
+    const struct crypto_bytes key = {(const uint8_t *)text, strlen(text)};
+    const int status = search_open(ret, search->dir);
+    ret->period = period;
+    if (status == 0 && search_add(ret, turn->name, key, false) == 0)
+        search_run(ret);
+}
+
+static bool is_lookup_in(const struct search *search, const struct turn *turn,
+                         const struct access *access)
+{
+    return is_of_dataset(&search->maps, access->collection, turn->dataset) &&
+           (access->verbs & (1u << VERB_FOUND_NOTHING | 1u << VERB_LOOKED_UP)) != 0;
+}
+
+static bool is_of_admin(const struct access *access)
+{
+    return strcmp(access_sender(access).role, "admin") == 0;
+}
+
+/* Returns true if an admin has looked up a key in the data set of a turn. `collection` is the id of
+ * the one that counts, or 0 for any. */
 static bool shows_lookup(const struct search *search, const struct turn *turn, uint32_t collection,
                          const char *text, struct period period)
 {
-    const struct crypto_bytes key = {(const uint8_t *)text, strlen(text)};
     struct search found;
-    const int status = search_open(&found, search->dir);
-    found.period = period;
-    if (status == 0 && search_add(&found, turn->name, key, false) == 0)
-        search_run(&found);
-
     bool is_shown = false;
+    lookups_find(search, turn, text, period, &found);
     for (size_t i = 0; i < found.access_count; i++) {
         const struct access *access = &found.accesses[i];
         is_shown |= (collection == 0 || access->collection == collection) &&
-                    is_of_dataset(&search->maps, access->collection, turn->dataset) &&
-                    (access->verbs & 1u << VERB_FOUND_NOTHING) != 0 &&
-                    strcmp(access_sender(access).role, "admin") == 0;
+                    is_lookup_in(search, turn, access) && is_of_admin(access);
     }
     search_fini(&found);
     return is_shown;
@@ -161,6 +180,10 @@ struct absence {
     const struct turn *first; /* the data set's first turn in its archive */
     const struct turn
         *arrival; /* the turn that has ended it with another site's records, or NULL */
+    /* What the look-ups of FENCED_KEY and PROMOTED_KEY say. */
+    bool is_noted;     /* there is one */
+    bool was_promoted; /* a mirror has found its copy promoted */
+    uint64_t since_ms; /* no mirror's copy has served before this time; 0 without a mirror */
 };
 
 struct absences {
@@ -168,13 +191,26 @@ struct absences {
     size_t count;
 };
 
+static struct absence absence_of(const struct turn *first, struct period period)
+{
+    return (struct absence){.period = period, .left_ms = period.from_ms, .first = first};
+}
+
+/* Returns true if the absence is a fence after which the same collection has served again. */
+static bool is_called_off(const struct absence *absence)
+{
+    return absence->period.until_ms != UINT64_MAX && absence->arrival == nullptr &&
+           !absence->was_promoted;
+}
+
 /* Returns the absence that begins between a turn and the previous one. */
 static struct absence absence_begin(const struct turn *first, const struct turn *turn,
                                     const struct shown *shown)
 {
     if (shown->fence_ms == UINT64_MAX)
-        return (struct absence){{turn->after_ms, UINT64_MAX}, turn->after_ms, first, nullptr};
-    return (struct absence){{shown->fence_ms, UINT64_MAX}, shown->away.from_ms, first, nullptr};
+        return absence_of(first, (struct period){turn->after_ms, UINT64_MAX});
+    return (struct absence){
+        .period = {shown->fence_ms, UINT64_MAX}, .left_ms = shown->away.from_ms, .first = first};
 }
 
 /* Adds the periods in which the data set of the turn `first` was away. */
@@ -185,10 +221,9 @@ static void absences_add(struct absences *absences, const struct search *search,
     uint32_t served = first->collection; /* the latest collection that was in service */
     if (first->is_away || first->has_arrived)
         *ARRAY_PUSH(absences->items, absences->count) =
-            (struct absence){{0, first->is_away ? UINT64_MAX : first->at_ms},
-                             0,
-                             first,
-                             first->is_away ? nullptr : first};
+            (struct absence){.period = {0, first->is_away ? UINT64_MAX : first->at_ms},
+                             .first = first,
+                             .arrival = first->is_away ? nullptr : first};
 
     for (const struct turn *turn = first + 1; turn < end; turn++) {
         /* A data set that never returns is away until another one serves under its name. */
@@ -217,7 +252,10 @@ static void absences_add(struct absences *absences, const struct search *search,
                                 events_period(turn))) {
             /* The backup is that of a site which has had the data set beside this one. */
             *ARRAY_PUSH(absences->items, absences->count) =
-                (struct absence){{turn->at_ms, turn->at_ms}, turn->at_ms, first, turn};
+                (struct absence){.period = {turn->at_ms, turn->at_ms},
+                                 .left_ms = turn->at_ms,
+                                 .first = first,
+                                 .arrival = turn};
         }
         served = turn->is_away ? served : turn->collection;
         before = turn;
@@ -270,8 +308,8 @@ static void unseen_fences_add(struct absences *absences, const struct search *ev
         const struct access *event = &events->accesses[i];
         if (states_of(event, &events->maps, first->dataset, "no longer fenced")) {
             if (is_unseen)
-                *ARRAY_PUSH(absences->items, absences->count) = (struct absence){
-                    {fence.from_ms, event->until_ms}, fence.from_ms, first, nullptr};
+                *ARRAY_PUSH(absences->items, absences->count) =
+                    absence_of(first, (struct period){fence.from_ms, event->until_ms});
             is_unseen = is_open = false;
         } else if (!is_open && states_of(event, &events->maps, first->dataset, "now fenced")) {
             fence.from_ms = event->time_ms;
@@ -280,23 +318,89 @@ static void unseen_fences_add(struct absences *absences, const struct search *ev
     }
 
     if (is_open)
-        *ARRAY_PUSH(absences->items, absences->count) =
-            (struct absence){fence, fence.from_ms, first, nullptr};
+        *ARRAY_PUSH(absences->items, absences->count) = absence_of(first, fence);
 }
 
-/* Lets each absence begin where the previous one has ended, or else before the first turn. */
-static void absences_extend(struct absences *absences)
+/* Returns the data set's first absence that had not ended by a time, or NULL. */
+static struct absence *absence_at_or_after(const struct absences *absences,
+                                           const struct turn *first, uint64_t time_ms)
+{
+    struct absence *found = nullptr;
+    for (size_t i = 0; i < absences->count; i++) {
+        struct absence *one = &absences->items[i];
+        if (one->first == first && one->period.until_ms >= time_ms &&
+            (found == nullptr || one->period.until_ms < found->period.until_ms))
+            found = one;
+    }
+    return found;
+}
+
+/* Applies the look-ups of PROMOTED_KEY, or else those of FENCED_KEY. A promotion that no absence
+ * follows lasts until the end of the archive. A mirror may run as a service, so anybody can report
+ * one. */
+static void notes_apply(struct absences *absences, const struct search *search,
+                        const struct turn *first, bool of_promotions)
+{
+    struct search found;
+    lookups_find(search, first, of_promotions ? PROMOTED_KEY : FENCED_KEY,
+                 (struct period){0, UINT64_MAX}, &found);
+    for (size_t i = 0; i < found.access_count; i++) {
+        const struct access *note = &found.accesses[i];
+        const uint64_t since_ms = strtoull(access_sender(note).actor.text, nullptr, 10);
+        if (!is_lookup_in(search, first, note) || (!of_promotions && !is_of_admin(note)))
+            continue;
+
+        struct absence *absence = absence_at_or_after(absences, first, note->time_ms);
+        if (absence == nullptr && of_promotions) {
+            const uint64_t end_ms = kho_max(sites_collected_ms(&search->head), note->time_ms);
+            absence = ARRAY_PUSH(absences->items, absences->count);
+            *absence = absence_of(first, (struct period){kho_min(since_ms, note->time_ms), end_ms});
+        }
+        if (absence == nullptr ||
+            (!of_promotions && absence->period.from_ms > note->time_ms + SLACK_MS))
+            continue;
+
+        absence->is_noted |= is_of_admin(note);
+        absence->was_promoted |= of_promotions;
+        if (since_ms != 0 && (absence->since_ms == 0 || since_ms < absence->since_ms))
+            absence->since_ms = since_ms;
+    }
+    search_fini(&found);
+}
+
+/* Returns the earliest time at which another site may have taken over, if this one has served since
+ * `served_ms`. Only a mirror can date that, and it knows nothing of a restored backup. */
+static uint64_t takeover_ms(const struct search *search, const struct absence *absence,
+                            uint64_t served_ms)
+{
+    const struct turn *arrival = absence->arrival;
+    if (arrival != nullptr &&
+        shows_lookup(search, arrival, arrival->collection, RESTORED_KEY, events_period(arrival)))
+        return served_ms;
+    if (absence->since_ms != 0)
+        return kho_max(absence->since_ms, served_ms);
+    return is_called_off(absence) ? absence->left_ms : served_ms;
+}
+
+/* Returns true for a fence that was called off, and during which no mirror could be promoted. */
+static bool is_harmless(const struct absence *absence)
+{
+    return is_called_off(absence) && absence->is_noted && absence->since_ms == 0;
+}
+
+/* Lets each absence begin when another site may have taken over. */
+static void absences_date(struct absences *absences, const struct search *search)
 {
     for (size_t i = 0; i < absences->count; i++) {
         struct absence *one = &absences->items[i];
-        uint64_t from_ms = one->first->after_ms;
+        uint64_t served_ms = one->first->after_ms;
         for (size_t k = 0; k < absences->count; k++) {
             const struct absence *other = &absences->items[k];
-            if (k != i && other->first == one->first &&
+            if (k != i && other->first == one->first && !is_harmless(other) &&
                 other->period.until_ms <= one->period.from_ms)
-                from_ms = kho_max(from_ms, other->period.until_ms);
+                served_ms = kho_max(served_ms, other->period.until_ms);
         }
-        one->period.from_ms = kho_min(from_ms, one->left_ms);
+        one->period.from_ms = kho_min(takeover_ms(search, one, served_ms), one->left_ms);
     }
 }
 
@@ -333,10 +437,12 @@ static struct absences absences_find(const struct search *search)
         if (begins_searched(search, turn)) {
             absences_add(&absences, search, turn);
             unseen_fences_add(&absences, &events, turn);
+            notes_apply(&absences, search, turn, false);
+            notes_apply(&absences, search, turn, true);
         }
     }
     search_fini(&events);
-    absences_extend(&absences);
+    absences_date(&absences, search);
     return absences;
 }
 
@@ -351,7 +457,7 @@ static void archive_end_add(struct absences *absences, const struct search *sear
         const struct turn *turn = &search->maps.turns[i];
         if (begins_searched(search, turn) && !absences_include(absences, turn, UINT64_MAX))
             *ARRAY_PUSH(absences->items, absences->count) =
-                (struct absence){{end_ms, UINT64_MAX}, end_ms, turn, nullptr};
+                absence_of(turn, (struct period){end_ms, UINT64_MAX});
     }
 }
 
@@ -398,6 +504,17 @@ static bool has_moved_on(const struct absences *others, const struct absence *ab
     return false;
 }
 
+/* Returns true if a fence was called off, and another site has kept only a copy throughout. */
+static bool has_stood_by(const struct absences *others, const struct absence *absence)
+{
+    for (const struct absence *one = others->items; one < others->items + others->count; one++)
+        if (one->first->dataset == absence->first->dataset && one->left_ms <= absence->left_ms &&
+            one->period.until_ms >= absence->period.until_ms && !one->was_promoted &&
+            is_called_off(absence))
+            return true;
+    return false;
+}
+
 /* `all` has the absences of each site, and `absences` those of `search`. */
 static void gaps_add(const struct search *first, const struct absences *all, struct search *search,
                      const struct absences *absences)
@@ -408,12 +525,13 @@ static void gaps_add(const struct search *first, const struct absences *all, str
         const struct absence *absence = &absences->items[i];
         struct period open = absence->period;
         bool is_covered = false;
-        if (!periods_overlap(open, searched))
+        if (!periods_overlap(open, searched) || is_harmless(absence))
             continue;
 
         const struct absences *others = all;
         for (const struct search *other = first; other != nullptr; other = other->next, others++) {
-            if (other == search || !stands_in(other, search, absence))
+            if (other == search ||
+                !(has_stood_by(others, absence) || stands_in(other, search, absence)))
                 continue;
             const uint64_t collected_ms = sites_collected_ms(&other->head);
             is_covered |= collected_ms >= kho_min(open.until_ms, search->until_ms) ||

@@ -9,9 +9,10 @@
  * entry links the two, so a site that has served between them stays a gap. A restore also looks up
  * RESTORED_KEY, which shows that there was another cluster even if its archive is not searched.
  *
- * A site logs nothing when a mirror of it is promoted or a backup of it is restored. Its archive
- * therefore shows no failover before its fence, and no second site that has served beside the one
- * that is searched. */
+ * A site logs nothing when a mirror of it is promoted, but learns of that later. The mirror looks
+ * up PROMOTED_KEY once it finds the promoted copy. The commands that set and lift a fence look up
+ * FENCED_KEY. The actor of both is the time up to which the copies were known to follow, or 0 if
+ * there is no mirror. A site that serves beside this one, and never meets it, leaves no trace. */
 #ifndef KHO_CLIENT_TOOLS_OPS_AUDIT_ARCHIVE_SITES_H
 #define KHO_CLIENT_TOOLS_OPS_AUDIT_ARCHIVE_SITES_H
 

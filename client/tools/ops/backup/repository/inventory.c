@@ -14,7 +14,6 @@
 #include <internal/base/family.h>
 #include <internal/base/hash.h>
 
-#include "client/lib/object/key.h"
 #include "client/tools/ops/backup/repository/point_check.h"
 #include "client/tools/ops/base/directory.h"
 #include "client/tools/ops/base/escape.h"
@@ -705,9 +704,7 @@ static void search_cb(void *arg, const struct point_block *block)
     struct search *search = arg;
     for (const struct kho_result *one = block->records; one < block->records + block->count;
          one++) {
-        /* The version zero matches every entry, so this skips the keys that were never erased. */
-        if ((search->objects && !object_key_is_head(one->key, one->key_len)) ||
-            !ledger_suppresses(search->ledger, one->key, one->key_len, (struct kho_version){0}))
+        if (!ledger_has_key(search->ledger, one, search->objects))
             continue;
 
         /* A later deletion or write may yet clear a suppressed value, so note each key's highest
@@ -741,7 +738,7 @@ static int search_run(struct search search, const struct inventory *inventory,
             !ledger_suppresses(&search.latest, one->key, one->key_len, one->version);
         struct key_text text;
         if (rc == 0 && is_last && search.lists_keys)
-            ops_warn(inventory->observer, "erased key: %s, which %s has in the backup",
+            ops_list(inventory->observer, "erased key: %s, which %s has in the backup",
                      key_escape(one->key, one->key_len, &text), chain->point.collection);
         count += is_last;
 

@@ -9,11 +9,10 @@
 #include <inttypes.h>
 
 #include <internal/base/base.h>
-#include <internal/base/clock.h>
 #include <internal/base/family.h>
 
 #include "client/tools/ops/backup/restore/distrust.h"
-#include "client/tools/ops/base/text.h"
+#include "client/tools/ops/base/consent.h"
 #include "client/tools/ops/erasure/forgery.h"
 #include "client/tools/ops/identity/former_names.h"
 #include "client/tools/ops/identity/sightings.h"
@@ -52,37 +51,6 @@ static uint64_t dataset_joined(const struct restore_plan *plan, const struct res
     return ledger_dataset_for(plan->remote.connection, item->name, item->settings.dataset);
 }
 
-/* Returns true if the item's ledger omits those that the target has for this data set. */
-static bool omits(const struct restore_item *item, uint64_t dataset)
-{
-    return item->ledger_partial && family_reaches(dataset, item->settings.dataset);
-}
-
-static int load_saved(struct restore_plan *plan, struct restore_item *item, uint64_t dataset,
-                      struct ledger *ledger, struct ops_error *error)
-{
-    return item->trusted != NULL ? distrust_load_ledger(plan, item, dataset, ledger, error)
-                                 : inventory_load_ledger(&plan->inventory, dataset, ledger, error);
-}
-
-/* Works like ledger_count_at_stake() for the target's own entries, without loading the old ones. */
-static int count_forged(const struct restore_plan *plan, uint64_t dataset, uint64_t *count,
-                        struct ops_error *error)
-{
-    const struct kho_policy *target = &plan->inventory.heads[0].policy;
-    struct forgery_search search = {.connection = plan->remote.connection,
-                                    .observer = plan->options->observer};
-    int rc = 0;
-    for (size_t i = 0; rc == 0 && i < target->collection_count; i++) {
-        const struct kho_collection_info *one = &target->collections[i];
-        if (family_reaches(dataset, one->dataset) && one->kind == KHO_COLLECTION_ORDINARY &&
-            one->state != KHO_COLLECTION_FILLING)
-            rc = forgery_check(&search, one, error);
-    }
-    *count += search.suppressed;
-    return rc;
-}
-
 /* Adds the data set's records to item->at_stake, if the restore adds or applies any entry. */
 static int count_at_stake(struct restore_plan *plan, struct restore_item *item, uint64_t dataset,
                           struct ops_error *error)
@@ -92,17 +60,9 @@ static int count_at_stake(struct restore_plan *plan, struct restore_item *item, 
     if (adds < 0 || (adds == 0 && !restore_creates(item)))
         return adds;
 
-    /* If the backup adds entries, the count needs the whole union. Otherwise, the cheaper check of
-     * the target's recent entries is enough. */
-    int rc = item->ledger_partial && adds > 0
-                 ? ledger_load(&item->ledger, connection, dataset, error)
-                 : 0;
-    item->ledger_partial &= adds == 0;
     item->ledger.lister = plan->options->observer;
-    if (item->ledger_partial)
-        rc = count_forged(plan, dataset, &item->at_stake, error);
-    else if (rc == 0)
-        rc = ledger_count_at_stake(&item->ledger, connection, dataset, &item->at_stake, error);
+    const int rc =
+        ledger_count_at_stake(&item->ledger, connection, dataset, &item->at_stake, error);
     if (rc == 0 || adds > 0)
         return rc;
 
@@ -148,7 +108,7 @@ static int judge_ledger(struct restore_plan *plan, struct restore_item *item,
         int checked;
 
         /* The entries that the target has missed erase the original's records too. */
-        if (item->ledger_partial || item->lost.older > 0)
+        if (item->lost.older > 0)
             checked = forgery_check(&search, original, error);
         else
             checked = ledger_count_suppressed(&item->ledger, connection, original->name,
@@ -185,13 +145,9 @@ static int load_ledgers(struct restore_plan *plan, struct restore_item *item, st
     struct datasets datasets = {.count = 0};
     uint64_t named = dataset_joined(plan, item);
 
-    /* Ledgers grow for ever, so those in the target are left out if no collection will be filled,
-     * unless erasures are distrusted or the name has another data set. A mere plan needs them too
-     * if a forged entry would make the restore refuse, because the quick check can miss that. */
-    const struct restore_options *options = plan->options;
-    bool is_dispensable = options->keys_only || (options->plan_only && options->erase_again);
-    item->ledger_partial =
-        is_dispensable && item->trusted == NULL && (named == 0 || named == item->settings.dataset);
+    /* Ledgers grow for ever, so single keys are looked up in the collection's own instead. */
+    const bool omits_own =
+        plan->options->keys_only && (named == 0 || named == item->settings.dataset);
 
     dataset_note(&datasets, item->settings.dataset);
     if (item->chain.last != NULL) {
@@ -202,23 +158,18 @@ static int load_ledgers(struct restore_plan *plan, struct restore_item *item, st
         dataset_note(&datasets, plan->namesakes.ids[i]);
 
     int rc = 0;
+    ledger->date_ms = plan->date_ms;
     for (size_t i = 0; rc == 0 && i < datasets.count; i++) {
         /* If erasures are distrusted, the target's ledgers may have the thief's entries. For the
          * item's family of data sets, only the saved ones count then. */
         bool distrusted =
             item->trusted != NULL && family_akin(datasets.ids[i], item->settings.dataset);
-        if (!distrusted && !omits(item, datasets.ids[i]))
+        if (!distrusted && !(omits_own && family_reaches(datasets.ids[i], item->settings.dataset)))
             rc = ledger_load(ledger, connection, datasets.ids[i], error);
-        if (rc == 0)
-            rc = load_saved(plan, item, datasets.ids[i], ledger, error);
-
-        /* Entries may have been refused because they are ahead of this machine's clock. That clock
-         * may be slow, so they are loaded once more with the cluster's time as the limit. */
-        if (rc == 0 && ledger->refused > 0 && ledger->date_ms == 0) {
-            ledger->date_ms = kho_max(connection_date_ms(connection), wall_clock_ms());
-            ledger->refused = 0;
-            rc = load_saved(plan, item, datasets.ids[i], ledger, error);
-        }
+        if (rc == 0 && item->trusted != NULL)
+            rc = distrust_load_ledger(plan, item, datasets.ids[i], ledger, error);
+        else if (rc == 0)
+            rc = inventory_load_ledger(inventory, datasets.ids[i], ledger, error);
     }
 
     /* No collection is created for these, so only its ledger can show the name of a copy. */
@@ -253,7 +204,7 @@ static int count_unproven(struct restore_plan *plan, struct restore_item *item,
     const struct inventory *inventory = &plan->inventory;
     const struct point *point = &item->chain.point;
     struct connection *connection = plan->remote.connection;
-    if (item->action != RESTORE_COPY || plan->options->reinstate || item->ledger.count == 0 ||
+    if (item->action != RESTORE_COPY || item->ledger.count == 0 ||
         !meets_other_cluster(inventory, point->cluster))
         return 0;
 
@@ -295,31 +246,30 @@ int erasures_plan(struct restore_plan *plan, struct ops_error *error)
 
 int erasures_check_consent(const struct restore_plan *plan, struct ops_error *error)
 {
-    const struct restore_item *const end = plan->items + plan->item_count;
-    const bool is_decided = plan->options->erase_again || plan->options->reinstate;
-    for (const struct restore_item *item = plan->items; !is_decided && item < end; item++)
-        if (item->lost.newer > 0)
+    const struct restore_options *options = plan->options;
+    const struct small_text listed = consent_option(options->observer);
+    const bool is_decided = options->erase_again || options->reinstate;
+    for (const struct restore_item *item = plan->items; item < plan->items + plan->item_count;
+         item++) {
+        if (item->lost.newer > 0 && !is_decided)
             return ops_fail(
                 error, OPS_EUSAGE,
                 "nothing was restored, because the backup has erasures of %s that this cluster has "
                 "missed, and it has stored %" PRIu64 " record%s under their keys since; add "
-                "--erase-again to erase all listed keys, or add %s--reinstate to keep the newer "
-                "records as new registrations",
+                "--erase-again%s to erase all listed keys, or add %s--reinstate%s to keep the "
+                "newer records as new registrations",
                 restore_asked_name(plan, item), item->lost.newer, plural(item->lost.newer),
-                item->lost.older > 0 ? "both that and " : "");
-
-    for (const struct restore_item *item = plan->items; item < end; item++)
-        if (item->unproven > 0)
-            return ops_fail(
-                error, OPS_EUSAGE,
-                "nothing was restored, because point %u of %s has %" PRIu64
-                " erased key%s that its "
-                "cluster has stored again without knowing of the erasure; restore an earlier "
-                "point, or "
-                "add --reinstate, and then erase each person who has not registered again",
-                item->chain.point.number, item->chain.point.collection, item->unproven,
-                plural(item->unproven));
-    return 0;
+                listed.text, item->lost.older > 0 ? "both that and " : "", listed.text);
+        if (item->unproven > 0 && !options->reinstate)
+            return ops_fail(error, OPS_EUSAGE,
+                            "nothing was restored, because point %u of %s has %" PRIu64
+                            " erased key%s that its cluster has stored again without knowing of "
+                            "the erasure; restore an earlier point, or add --reinstate%s, and then "
+                            "erase each person who has not registered again",
+                            item->chain.point.number, item->chain.point.collection, item->unproven,
+                            plural(item->unproven), listed.text);
+    }
+    return is_decided ? consent_check(options->observer, options->listed, error) : 0;
 }
 
 int erasures_plan_lost(struct restore_plan *plan, struct ops_error *error)

@@ -13,8 +13,8 @@ int erasures_plan(struct restore_plan *plan, struct ops_error *error);
 int erasures_plan_lost(struct restore_plan *plan, struct ops_error *error);
 
 /* Returns OPS_EUSAGE if records are newer than an erasure that their cluster lacked, and no option
- * decides on them. Call it after both functions above, which list all keys that an option affects.
- */
+ * decides on them, or if an option is meant for other keys (consent.h). Call it after both
+ * functions above, which list those keys. */
 int erasures_check_consent(const struct restore_plan *plan, struct ops_error *error);
 
 /* For a plan with `keys_only`, whose item has an empty ledger. Adds the erasures that concern the

@@ -7,10 +7,8 @@
  * interrupted restore finds the same work. */
 #include "client/tools/ops/backup/restore/lost_erasures.h"
 
-#include <internal/base/clock.h>
 #include <internal/base/family.h>
 
-#include "client/lib/object/key.h"
 #include "client/tools/ops/erasure/ledger_view.h"
 #include "client/tools/ops/policy/document.h"
 
@@ -39,7 +37,7 @@ static int find_entries(struct lost_erasures *lost, const struct inventory *inve
         ledger_fini(&lost->entries);
         lost->entries.is_known = ledger_view_implies;
         lost->entries.known_arg = &known;
-        lost->entries.date_ms = kho_max(connection_date_ms(connection), wall_clock_ms());
+        lost->entries.date_ms = connection_date_ms(connection);
         rc = ledger_view_update(&known, connection,
                                 lost->namesake != 0 ? lost->namesake : lost->dataset, error);
         if (rc == 0)
@@ -65,11 +63,7 @@ struct search {
 static bool has_entry(const void *arg, const struct kho_result *record)
 {
     const struct search *search = arg;
-
-    /* Only an object's head counts. The version zero matches every erasure of a key. */
-    return (!search->objects || object_key_is_head(record->key, record->key_len)) &&
-           ledger_suppresses(&search->lost->entries, record->key, record->key_len,
-                             (struct kho_version){0});
+    return ledger_has_key(&search->lost->entries, record, search->objects);
 }
 
 static void record_visit(void *arg, const struct kho_result *record)
@@ -87,7 +81,7 @@ static void record_visit(void *arg, const struct kho_result *record)
     }
 
     struct key_text text;
-    ops_warn(search->observer, "erased key%s: %s in %s; only the backup has its erasure",
+    ops_list(search->observer, "erased key%s: %s in %s; only the backup has its erasure",
              is_older ? "" : ", stored again", key_escape(record->key, record->key_len, &text),
              search->name);
 }

@@ -11,39 +11,8 @@
 
 struct namesakes {
     struct datasets all; /* the target's come first; the caller frees them */
-    bool is_used;        /* one of them has records, tombstones or erasures */
-    bool is_used_here;   /* the target has those */
-    uint64_t records;    /* of the first one that is used */
     uint64_t replaced;   /* the one whose place the collection would take, or 0 */
 };
-
-/* Returns the number of changes in the points from the last full one up to `last`. */
-static uint64_t saved_changes(const struct inventory *inventory, const struct catalog_entry *last)
-{
-    uint64_t count = inventory_point(inventory, last)->header.records;
-    while (!last->full && last > inventory->catalog.entries)
-        count += inventory_point(inventory, --last)->header.records;
-    return count;
-}
-
-static void note(struct namesakes *found, const struct restore_plan *plan, bool is_here,
-                 uint64_t dataset)
-{
-    /* A collection that the target lacks is not known to be empty, whatever its points have. */
-    struct collection_size size = {.partial = true};
-    const struct catalog_entry *latest = inventory_latest(&plan->inventory, dataset);
-    if (is_here)
-        size = names_measure_family(plan->remote.connection, dataset);
-    else if (latest != NULL)
-        size.records = saved_changes(&plan->inventory, latest);
-
-    const bool is_used = size.records > 0 || size.partial;
-    if (!found->is_used)
-        found->records = size.records;
-    found->is_used |= is_used;
-    found->is_used_here |= is_used && is_here;
-    dataset_note(&found->all, dataset);
-}
 
 static void main_name_cb(struct name_row row, bool in_use, void *ret_hash)
 {
@@ -68,13 +37,12 @@ static struct namesakes namesakes_find(const struct restore_plan *plan,
                                        const struct policy_source *saved, const char *name,
                                        uint64_t dataset)
 {
-    struct namesakes found = {.is_used = false};
+    struct namesakes found = {};
     struct kho_map map = policy_map(plan->remote.connection);
     if (name != NULL &&
-        kho_map_judge_name(&map, name, dataset, NAME_ARRIVES | NAME_PLANNED) == NAME_NAMESAKE) {
+        kho_map_judge_name(&map, name, dataset, NAME_ARRIVES | NAME_PLANNED) == NAME_NAMESAKE)
         found.replaced = kho_map_name(&map, name).row.dataset;
-        note(&found, plan, true, found.replaced);
-    }
+    dataset_note(&found.all, found.replaced);
 
     uint64_t hash = 0;
     if (kho_map_decode(saved->bytes, saved->len, &map) == 0)
@@ -88,75 +56,72 @@ static struct namesakes namesakes_find(const struct restore_plan *plan,
         map = restore_head_map(plan, head);
         const struct name_owner owner = kho_map_hashed_name(&map, hash);
         if (owner.is_known && !family_akin(owner.row.dataset, dataset) &&
-            family_is_root(owner.row.dataset) && owner.row.dataset != found.replaced)
-            note(&found, plan, h == 0 && has_family(&head->policy, owner.row.dataset),
-                 owner.row.dataset);
+            family_is_root(owner.row.dataset))
+            dataset_note(&found.all, owner.row.dataset);
         if (memcmp(head->cluster, saved->cluster, sizeof head->cluster) == 0)
             break;
     }
     return found;
 }
 
+/* Returns true unless the collection would replace a namesake that may have records or erasures. */
+static bool replaces_nothing(const struct restore_plan *plan, const struct namesakes *found)
+{
+    if (found->replaced == 0)
+        return true;
+
+    const struct collection_size size =
+        names_measure_family(plan->remote.connection, found->replaced);
+    return size.records == 0 && !size.partial;
+}
+
+static bool needs_decision(const struct restore_plan *plan, const struct namesakes *found)
+{
+    const size_t replaced_count = found->replaced != 0;
+    return found->all.count > replaced_count || !replaces_nothing(plan, found);
+}
+
 bool namesake_blocks(const struct restore_plan *plan, const struct policy_source *saved,
                      const struct kho_collection_info *listed)
 {
-    const bool is_original =
-        listed->kind == KHO_COLLECTION_ORDINARY && family_is_root(listed->dataset);
-    const struct namesakes found =
-        namesakes_find(plan, saved, is_original ? listed->name : NULL, listed->dataset);
+    const char *name = listed->kind == KHO_COLLECTION_ORDINARY ? listed->name : NULL;
+    const struct namesakes found = namesakes_find(plan, saved, name, listed->dataset);
     free(found.all.ids);
-
-    /* Only an original takes an empty namesake into its family. */
-    return is_original ? found.is_used : found.all.count > 0;
-}
-
-static int refuse(const struct restore_plan *plan, const struct namesakes *found,
-                  struct ops_error *error)
-{
-    const struct point_chain *chain = &plan->items[0].chain;
-    const char *name = plan->options->name;
-    const uint64_t saved = saved_changes(&plan->inventory, chain->last);
-    struct small_text ours, theirs;
-    ops_fail(error, OPS_EUSAGE,
-             "nothing was restored, because point %u of %s (%s record%s) is unrelated to another "
-             "collection that has "
-             "had its %sname (%s record%s%s); both counts include deletions",
-             chain->point.number, chain->point.collection, human_count(saved, &ours), plural(saved),
-             family_is_root(chain->point.dataset) ? "" : "original's ",
-             human_count(found->records, &theirs), plural(found->records),
-             found->is_used && !found->is_used_here ? " in the backup" : " in this cluster");
-    ops_detail(
-        error,
-        "if both are about the same people, add --same-people, so that they share their erasures");
-    ops_detail(error, "if they are not, add --unrelated%s",
-               found->replaced != 0 ? " and --as with a new name" : "");
-    if (found->replaced != 0 && !plan->options->keys_only)
-        ops_detail(error,
-                   "to restore it under its own name then, first rename this cluster's, and run "
-                   "'kho trash forget %s%s'",
-                   shell_dashes(name), name);
-    return OPS_EUSAGE;
+    return needs_decision(plan, &found);
 }
 
 int namesake_settle(struct restore_plan *plan, uint64_t dataset, struct ops_error *error)
 {
     const struct restore_options *options = plan->options;
-    const struct inventory *inventory = &plan->inventory;
-    const size_t source = inventory_point(inventory, plan->items[0].chain.last)->source;
-    const bool keeps_name = strcmp(options->name, options->collection) == 0;
-    const struct namesakes found = namesakes_find(plan, &inventory->sources[source],
-                                                  keeps_name ? options->name : NULL, dataset);
+    const struct point_chain *chain = &plan->items[0].chain;
+    const size_t source = inventory_point(&plan->inventory, chain->last)->source;
+    const char *name = strcmp(options->name, options->collection) == 0 ? options->name : NULL;
+    const struct namesakes found =
+        namesakes_find(plan, &plan->inventory.sources[source], name, dataset);
 
-    /* A copy that joins another family loses its grants, so that needs a decision too. */
-    const bool is_open =
-        found.is_used || (found.all.count > 0 && keeps_name && !family_is_root(dataset));
-    if (options->same_people || (!is_open && !options->unrelated)) {
-        plan->namesakes = found.all;
+    plan->namesakes = found.all;
+    if (options->unrelated && replaces_nothing(plan, &found))
+        plan->namesakes.count = 0;
+    if (options->same_people || plan->namesakes.count == 0 || !needs_decision(plan, &found))
         return 0;
-    }
 
-    free(found.all.ids);
-    return options->unrelated && !(found.replaced != 0 && found.is_used_here)
-               ? 0
-               : refuse(plan, &found, error);
+    const uint64_t own = names_measure_family(plan->remote.connection, found.all.ids[0]).records;
+    struct small_text ours, theirs;
+    ops_fail(error, OPS_EUSAGE,
+             "nothing was restored, because point %u of %s (%s record%s) is unrelated to another "
+             "collection that has had its %sname (%s record%s in this cluster); both counts "
+             "include deletions",
+             chain->point.number, chain->point.collection, human_count(chain->records, &ours),
+             plural(chain->records), family_is_root(chain->point.dataset) ? "" : "original's ",
+             human_count(own, &theirs), plural(own));
+    ops_detail(error, "if both are about the same people, add --same-people, so that they share "
+                      "their erasures");
+    if (found.replaced == 0)
+        ops_detail(error, "if they are not, add --unrelated");
+    else
+        ops_detail(error,
+                   "if they are not, add --unrelated and --as with a new name, or first rename "
+                   "this cluster's, and run 'kho trash forget %s%s'",
+                   shell_dashes(name), name);
+    return OPS_EUSAGE;
 }

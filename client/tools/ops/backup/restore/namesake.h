@@ -2,8 +2,8 @@
  *
  * A *namesake* is an unrelated original that has had the same main name, in the target or in a
  * later cluster of the backup. Only an admin knows whether both are about the same people, so a
- * restore joins a namesake by itself only if that is empty. The functions may replace the client's
- * map. */
+ * restore goes on by itself only if it replaces one that is empty. The functions may replace the
+ * client's map. */
 #ifndef KHO_CLIENT_TOOLS_OPS_BACKUP_RESTORE_NAMESAKE_H
 #define KHO_CLIENT_TOOLS_OPS_BACKUP_RESTORE_NAMESAKE_H
 

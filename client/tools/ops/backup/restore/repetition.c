@@ -26,16 +26,13 @@
 static int read_record(struct restore_plan *plan, const char *name, json_t **ret_json,
                        struct ops_error *error)
 {
-    char key[HEALTH_KEY_SIZE];
-    const struct kho_item item = reserved_item(health_key(HEALTH_PREFIX_RESTORE, name, key), NULL);
-    const struct kho_request get = {
-        .operation = KHO_OP_GET, .collection = HEALTH_COLLECTION, .items = &item, .count = 1};
     struct kho_completion got;
-    int rc = remote_call(&plan->remote, get, &got);
-    *ret_json = rc == 0 ? json_loadb(got.records->value, got.records->value_len, 0, NULL) : NULL;
+    struct kho_result stored;
+    const int rc = remote_read_health(&plan->remote, HEALTH_PREFIX_RESTORE, name, &got, &stored);
+    *ret_json = json_loadb(stored.value, stored.value_len, 0, NULL);
     kho_completions_release(&got, 1);
 
-    if (rc != 0 && rc != KHO_ENOTFOUND && rc != KHO_ENOCOLLECTION)
+    if (rc != 0)
         return ops_fail(error, rc, "cannot read the options of an earlier restore from %s: %s",
                         HEALTH_COLLECTION, ops_strerror(rc));
     return 0;

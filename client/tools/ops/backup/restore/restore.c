@@ -198,7 +198,6 @@ static int copy(struct restore_plan *plan, struct restore_item *item, struct ops
 {
     if (item->action != RESTORE_COPY)
         return 0;
-    KHO_ASSERT(!item->ledger_partial);
 
     /* An erasure from before the collection's creation does not wait for this restore (R14.8), so
      * the ledger is read again now that the collection exists. No erasure covers a hold that is in
@@ -307,7 +306,7 @@ static void log_source(struct restore_plan *plan, const struct restore_item *ite
                           inventory_point(&plan->inventory, latest)->header.cluster, true);
 }
 
-/* The switch stands even if this fails, so the restore goes on, and only the item shows that. */
+/* The switch stands even if this fails, so the restore goes on, and is only incomplete. */
 static int after_switch(struct restore_plan *plan, struct restore_item *item,
                         struct ops_error *error)
 {
@@ -323,10 +322,13 @@ static int after_switch(struct restore_plan *plan, struct restore_item *item,
                                     ledger_dataset_of(connection, item->name),
                                     plan->options->observer, error);
 
-    item->may_have_erased = rc != 0;
     if (rc != 0)
-        ops_warn(plan->options->observer, "warning: the ledgers of %s were not applied: %s",
-                 item->name, error->message);
+        ops_incomplete(plan->options->observer,
+                       "%s is restored, but it, its trash or its copies may have erased records, "
+                       "because its ledgers were not applied: %s; repeat any erasure that ran "
+                       "during this command or needed --erase-again, and check with 'kho verify "
+                       "--deep'",
+                       item->name, error->message);
 
     keep_layout(plan, item);
     return 0;

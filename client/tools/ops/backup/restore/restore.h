@@ -9,7 +9,7 @@ int restore_verify(struct restore_plan *plan, struct ops_error *error);
 
 /* Calls restore_verify(). It then commits the policy, stores the ledgers, and copies the
  * collections. No service can use those, and nothing in them expires, until all are complete. The
- * results are in the plan's items. The caller must report those with `may_have_erased`.
+ * results are in the plan's items.
  *
  * Returns 0, KHO_ECANCELED, KHO_ECHANGED (another admin has interfered), or an error of the catalog
  * or the cluster. After any failure or crash, the same restore can be planned and run again. */

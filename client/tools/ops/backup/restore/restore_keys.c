@@ -342,28 +342,18 @@ static int compare(struct restore_keys *keys, struct restored_key *key, struct o
     return rc == KHO_ENOTFOUND ? 0 : rc;
 }
 
+static void kept_visit(void *keys, const struct kho_result *live)
+{
+    if (is_planned(keys, live) && key_find(keys, live->key, live->key_len) == NULL)
+        key_add(keys, live->key, live->key_len, KEY_KEPT);
+}
+
 /* Lists the live records of the group that the backup lacks. */
 static int list_kept(struct restore_keys *keys, const struct kho_item *group,
                      struct ops_error *error)
 {
-    struct kho_request request = {.operation = KHO_OP_LIST_GROUP,
-                                  .collection = item_of(keys)->name,
-                                  .items = group,
-                                  .count = 1024};
-    int rc = 0;
-    for (bool done = false; rc == 0 && !done;) {
-        struct kho_completion page;
-        rc = remote_call(&keys->plan->remote, request, &page);
-        for (size_t i = 0; rc == 0 && i < page.count; i++) {
-            const struct kho_result *live = &page.records[i];
-            if (live->status == 0 && is_planned(keys, live) &&
-                key_find(keys, live->key, live->key_len) == NULL)
-                key_add(keys, live->key, live->key_len, KEY_KEPT);
-        }
-        done = page.done != 0;
-        request.cursor = page.next;
-        kho_completions_release(&page, 1);
-    }
+    struct walk walk = {.visit = kept_visit, .arg = keys, .group = group};
+    const int rc = walk_list(&walk, remote_caught_up(&keys->plan->remote), item_of(keys)->name);
     return rc == 0 ? 0 : ops_fail(error, rc, "cannot list a group: %s", ops_strerror(rc));
 }
 

@@ -8,15 +8,6 @@
 #include "client/tools/ops/mirror/mirror_state.h"
 #include "client/tools/ops/mirror/revocations.h"
 
-static bool adds_revocation(const struct policy_plan *policy)
-{
-    for (size_t i = 0; i < policy->change_count; i++)
-        if (policy->steps[i].action == POLICY_ADD &&
-            policy->steps[i].entry.subject == POLICY_REVOCATION)
-            return true;
-    return false;
-}
-
 /* Returns true if a mirror maintains the collection, or is filling it. */
 static bool is_copy(const struct kho_collection_info *one)
 {
@@ -77,7 +68,7 @@ static int check_keys(struct restore_plan *plan, struct ops_error *error)
 int restore_mirror_check(struct restore_plan *plan, struct ops_error *error)
 {
     const struct kho_policy *target = &plan->policy.current;
-    if (!adds_revocation(&plan->policy) || policy_collection(target, MIRROR_COLLECTION) == NULL)
+    if (!restore_revokes(plan) || policy_collection(target, MIRROR_COLLECTION) == NULL)
         return 0;
 
     /* The backup may be older than a copy's collection, so only the state names the source. */

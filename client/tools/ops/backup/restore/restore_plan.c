@@ -68,17 +68,6 @@ static uint64_t journal_until(const struct restore_plan *plan, const struct rest
     return last->id + item->chain.before_ms + plan->options->trust_until_ms;
 }
 
-/* Parses `label` and the number after it, and moves `*text` past both. */
-static bool journal_field(char **text, const char *label, int base, uint64_t *ret_number)
-{
-    if (strncmp(*text, label, strlen(label)) != 0)
-        return false;
-    char *digits = *text + strlen(label);
-    errno = 0;
-    *ret_number = strtoull(digits, text, base);
-    return *text > digits && errno == 0;
-}
-
 /* Gets the item's record, or puts `value` if that is not NULL. */
 static int journal_call(struct restore_plan *plan, const struct restore_item *item,
                         const char *value, struct kho_completion *ret_completion)
@@ -106,12 +95,11 @@ int restore_journal_read(struct restore_plan *plan, struct restore_item *item, u
         ops_format("%.*s", rc == 0 ? (int)got.records->value_len : 0,
                    rc == 0 && got.records->value != NULL ? (const char *)got.records->value : "");
 
-    char *at = text;
-    uint64_t collection, until, point;
-    bool valid = journal_field(&at, "collection ", 16, &collection) && collection == id &&
-                 journal_field(&at, " until ", 16, &until) &&
-                 journal_field(&at, " point ", 10, &point) &&
-                 journal_field(&at, " blocks ", 10, &item->copied.blocks);
+    uint32_t collection = 0, point = 0;
+    uint64_t until = 0;
+    const int fields =
+        sscanf(text, JOURNAL_FORMAT, &collection, &until, &point, &item->copied.blocks);
+    const bool valid = fields == 4 && collection == id;
 
     /* The position counts only if the earlier restore had the same times, and its chain is the
      * start of this one. */
@@ -578,10 +566,7 @@ static bool is_created_again(const struct restore_plan *plan, const struct kho_m
                            identity_of(map->cluster, own->id)))
             return false;
 
-    struct kho_map_collection entry = {.id = 0};
-    for (uint32_t i = 0; i < map->collection_count && entry.id != own->id; i++)
-        kho_map_collection(map, i, &entry);
-    return entry.id == own->id && !entry.inherited;
+    return !identity_entry(map, own->id).inherited;
 }
 
 /* Plans what the target lacks of the backup's newest policy, although it has had those data sets.
@@ -805,9 +790,7 @@ static int check_family(struct restore_plan *plan, struct ops_error *error)
     if (!kho_map_has_room_for(&map, options->name, arrives ? dataset : family_copy_id(family, 0)))
         return ops_fail(error, -EXFULL, "nothing was restored, because %s", ops_strerror(-EXFULL));
     if (!arrives)
-        return kho_map_judge_name(&map, options->name, family, 0) != NAME_REFUSED
-                   ? 0
-                   : names_refuse(connection, options->name, options->collection, error);
+        return names_check(connection, options->name, family, options->collection, error);
     if (may_get_name(plan, options->name, dataset))
         return 0;
 
@@ -870,17 +853,9 @@ static bool was_dropped_before(const struct restore_plan *plan, const struct res
 {
     const struct policy_source *source = source_of(plan, item->chain.last);
     struct kho_map map;
-    if (kho_map_decode(source->bytes, source->len, &map) != 0 ||
-        memcmp(map.cluster, cluster, sizeof map.cluster) != 0)
-        return false;
-
-    for (uint32_t i = 0; i < map.collection_count; i++) {
-        struct kho_map_collection one;
-        kho_map_collection(&map, i, &one);
-        if (one.id == dropped->id)
-            return one.trashed_s == dropped->trashed_s;
-    }
-    return false;
+    return kho_map_decode(source->bytes, source->len, &map) == 0 &&
+           memcmp(map.cluster, cluster, sizeof map.cluster) == 0 &&
+           identity_entry(&map, dropped->id).trashed_s == dropped->trashed_s;
 }
 
 /* Returns the collection that has a data set's latest settings in a head's policy. Returns NULL if
@@ -1043,6 +1018,7 @@ static int plan_open(struct restore_plan *plan, const struct target *target,
         return rc;
 
     connection_refresh(plan->remote.connection);
+    plan->date_ms = connection_date_ms(plan->remote.connection);
     plan->inventory.accepts_lost_files = options->accept_lost_files;
     rc = inventory_judge(&plan->inventory, plan->remote.connection, options->without_rules, error);
     if (rc == 0 && !whole)

@@ -30,6 +30,7 @@ struct restore_options {
     bool plan_only;         /* the plan will not be carried out, so it takes no backup point */
     bool erase_again;       /* the erasures win over the records that a refusal would list */
     bool reinstate;         /* the records that a refusal would list win over their erasures */
+    const char *listed;     /* the digest of that list (consent.h), or NULL */
     bool accept_lost_files; /* it goes on although a ledger is incomplete */
     /* For one collection. */
     uint32_t point;              /* 0 for the latest */
@@ -83,7 +84,6 @@ struct restore_item {
     struct undated_keys undated;    /* these may lack a write from before `at_ms` */
     struct restore_position copied; /* what the journal has */
     struct ledger ledger;           /* the union of its ledgers; empty for a hold or for keys */
-    bool ledger_partial; /* it omits those in the target, because no collection will be filled */
     uint64_t
         at_stake; /* the records that `ledger` suppresses, although no erasure has deleted them */
     uint64_t
@@ -93,13 +93,13 @@ struct restore_item {
     const struct catalog_entry *trusted;
     uint64_t later_erasures;  /* the keys and groups whose erasures are distrusted */
     uint64_t records, erased; /* the results: the changes written, and those left out */
-    bool may_have_erased;     /* it is in use, but its ledgers could not be applied after that */
 };
 
 struct restore_plan {
     const struct restore_options *options;
     struct inventory inventory;
     struct remote remote;
+    uint64_t date_ms; /* the cluster's, because this machine's clock may be too slow for ledgers */
     struct restore_item *items; /* in the restore of one collection, that is the first */
     size_t item_count;
     struct datasets namesakes; /* those of the first item that are about the same people */
@@ -137,6 +137,11 @@ static inline const char *restore_asked_name(const struct restore_plan *plan,
 static inline bool restore_distrusts(const struct restore_plan *plan)
 {
     return plan->options->trust_until_ms != 0 || plan->options->trusted_point != 0;
+}
+
+static inline bool restore_revokes(const struct restore_plan *plan)
+{
+    return plan->policy.result.revocation_count > plan->policy.current.revocation_count;
 }
 
 static inline bool restore_creates(const struct restore_item *item)

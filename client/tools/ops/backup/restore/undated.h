@@ -1,14 +1,10 @@
 /* undated.h: finds the keys for which a restore by time may omit an acknowledged write.
  *
- * A restore dates each state by its version. After a node's restart (R8.3), that version is ahead
- * of the time of the write. Unless the nodes show that they were running, a state that is dated
- * shortly after the chosen time is therefore *undated*: it may be from before. So is one whose
- * point shows that it is ahead. The restore leaves it out, because it may just as well be the
- * mistake, and names its key.
- *
- * An overload dates writes late too (R18.4). The writer adds that lead to the version's time, and
- * a record has no other time. Once the clocks have passed the version, it equals that of a later
- * write, so `--at` selects by date and says so. */
+ * A restore dates each state by its version. After a node's restart (R8.3) and in an overload
+ * (R18.4), that version is ahead of the time of the write, and a record has no other time. Only the
+ * nodes know the latest such date. Unless they rule it out, a state that is dated shortly after the
+ * chosen time is therefore *undated*: it may be from before. The restore leaves it out, because it
+ * may just as well be the mistake, and names its key. */
 #ifndef KHO_CLIENT_TOOLS_OPS_BACKUP_RESTORE_UNDATED_H
 #define KHO_CLIENT_TOOLS_OPS_BACKUP_RESTORE_UNDATED_H
 
