@@ -12,6 +12,7 @@
 
 #include <errno.h>
 
+#include <internal/api/key_scan.h>
 #include <internal/api/label.h>
 #include <internal/api/lane_list.h>
 #include <internal/api/seeds.h>
@@ -585,6 +586,15 @@ int kho_scan_open(struct kho *client, const char *collection, size_t memory_max,
     if (collection == NULL || ret_scan == NULL)
         return -EINVAL;
     return client_scan_open(client->core, collection, memory_max, ret_scan);
+}
+
+int kho_key_scan_open(struct kho *client, const char *collection, size_t memory_max,
+                      struct kho_scan **ret_scan)
+{
+    int status = kho_scan_open(client, collection, memory_max, ret_scan);
+    if (status == 0)
+        scan_omit_values(*ret_scan);
+    return status;
 }
 
 int kho_scan_next(struct kho *client, struct kho_scan *scan, uint32_t deadline_ms, kho_scan_cb cb,

@@ -19,6 +19,7 @@ struct list_part {
     struct label label;
     uint32_t collection;    /* id of the collection that `name` must refer to */
     bool collection_fixed;  /* a range has been listed, so `collection` is fixed from now on */
+    bool omits_values;      /* the results have no `value` */
     struct position cursor; /* where the next page begins; it advances when a page succeeds */
     /* One enum list_mode per partition. If a partition's values turn out to be large, the listing
      * sets its mode to LIST_MODE_RECORDS. */
@@ -32,7 +33,7 @@ struct list_part {
     void (*ended)(struct list_part *part);
 };
 
-/* Starts a CLIENT_SCAN call that lists the next page with its values. The result never sets `done`.
+/* Starts a CLIENT_SCAN call that lists the next page. The result never sets `done`.
  * Instead, the listing is finished when part->cursor is past the last partition. Returns 0, or an
  * error as call_begin() does. */
 int list_part_page(struct client *client, struct list_part *part, uint32_t deadline_ms,

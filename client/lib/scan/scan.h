@@ -26,6 +26,8 @@ int client_scan_open(struct client *client, const char *collection, size_t memor
                      struct kho_scan **ret_scan);
 /* Binds a new scan to `owner`, which is borrowed, and to the collection that has its name now. */
 void scan_adopt(const struct client *client, struct kho_scan *scan, struct scan_owner *owner);
+/* Makes a new scan omit the values that it would have to read one by one (api/key_scan.h). */
+void scan_omit_values(struct kho_scan *scan);
 int client_scan_next(struct client *client, struct kho_scan *scan, uint32_t deadline_ms,
                      void *context, struct kho_now now, kho_call_id *ret_call);
 void client_scan_close(struct client *client, struct kho_scan *scan, struct kho_now now);

@@ -5,8 +5,11 @@
  * stands for an unfinished upload, for garbage in its grace period, or for a name that has failed.
  *
  * Memory is bounded. If there are too many groups or reminders, the surplus is forgotten, and the
- * next full pass comes sooner. A restarted sweep knows at most the position of an interrupted
- * listing. It finishes that pass, and then lists what it has skipped. */
+ * next full pass comes sooner.
+ *
+ * A restarted sweep continues from the stored schedule, also within a listing. That has no
+ * reminders, so its horizon is no later than the first of them. An outdated schedule stays valid,
+ * because the feed then repeats the changes from which the newer reminders have come. */
 #include "client/tools/object/sweep.h"
 
 #include <errno.h>
@@ -18,14 +21,17 @@
 #include <internal/base/clock.h>
 
 #include "client/tools/object/garbage.h"
+#include "client/tools/object/key_pace.h"
 
 #define FULL_INTERVAL_MS (UINT64_C(30) * 24 * 3600 * 1000)
 enum {
     OVERFLOW_DELAY_MS = 6 * 3600 * 1000, /* until the full pass that finds what was forgotten */
     ENTRIES_MAX = 1 << 16,               /* of groups, of reminders and of listed records, each */
-    PAGE_RECORDS = 128,                  /* the nodes read up to 1 MiB for each */
-    DEFAULT_BYTES_PER_SECOND = 64 << 20,
-    UNSWEPT_MAX_MS = 600 * 1000, /* how long listed records wait for others of their name */
+    PAGE_RECORDS = 128,                  /* each costs its value, if 0.6.0 has stored it */
+    STORE_LISTING_MS = 60 * 1000, /* the age at which a schedule is replaced during a listing, */
+    STORE_IDLE_MS = 3600 * 1000,  /* if nothing has changed, */
+    STORE_WORSE_MS = 24 * 3600 * 1000, /* and by one with an earlier horizon */
+    UNSWEPT_MAX_MS = 600 * 1000,       /* how long listed records wait for others of their name */
     PAUSE_SLICE_US = 100000
 };
 
@@ -49,9 +55,10 @@ struct set {
 struct sweep_collection {
     struct sweep_collection *next;
     uint32_t id;
-    struct kho_feed_cursor cursor;
-    uint64_t full_due_ms;
+    bool is_loaded;                 /* the stored schedule has been looked for */
+    struct sweep_schedule schedule; /* its horizon does not count the reminders */
     struct set reminders;
+    uint64_t stored_ms, stored_horizon_ms; /* of the stored schedule; 0 if there is none */
 };
 
 /* One pass over one collection. */
@@ -59,6 +66,8 @@ struct pass {
     struct collector collector;
     struct sweep_collection *state;
     uint64_t begun_ms;
+    bool lists_all;     /* it begins a listing of the whole collection */
+    bool resumes;       /* it continues such a listing */
     struct set groups;  /* the groups to list */
     struct set earlier; /* the reminders from before this pass */
     struct found **records;
@@ -97,8 +106,7 @@ static void pass_pause(struct pass *pass, uint64_t until_ns)
         usleep((useconds_t)kho_min((until_ns - now_ns) / 1000 + 1, PAUSE_SLICE_US));
 }
 
-/* Returns true, after a pause, if a request that has ended with `status` must be repeated. A
- * listing can take weeks, and one that fails starts again from the beginning. */
+/* Returns true, after a pause, if a request that has ended with `status` must be repeated. */
 static bool pass_retries(struct pass *pass, int status)
 {
     if (!kho_error_is_retryable(status) || status == KHO_ECOLLECTIONGONE ||
@@ -152,7 +160,7 @@ static void set_add(struct pass *pass, struct set *set, const struct reminder *w
     /* If the reminder cannot be kept, the next full pass is brought forward to find its group. */
     if (stored == NULL) {
         uint64_t due_ms = kho_max(wanted->due_ms, wall_clock_ms() + OVERFLOW_DELAY_MS);
-        pass->state->full_due_ms = kho_min(pass->state->full_due_ms, due_ms);
+        pass->state->schedule.horizon_ms = kho_min(pass->state->schedule.horizon_ms, due_ms);
     } else if (*stored == added) {
         set->count++;
         return;
@@ -180,7 +188,20 @@ static bool is_overdue(const struct collector *collector, const struct kho_id *u
            (*found)->due_ms <= kho_min(pass->begun_ms, garbage_time_ms(collector));
 }
 
-/* Selects the group of an earlier reminder that is due, and keeps any other. */
+/* Returns true if this pass will list the group of a reminder. */
+static bool pass_lists(const struct pass *pass, struct object_name group)
+{
+    union {
+        struct reminder reminder;
+        uint8_t bytes[sizeof(struct reminder) + KHO_KEY_MAX + 1];
+    } probe = {.reminder = {.len = group.len}};
+    if (pass->lists_all)
+        return true;
+    memcpy(probe.bytes + offsetof(struct reminder, group), group.bytes, group.len);
+    return tfind(&probe, &pass->groups.root, reminder_compare) != NULL;
+}
+
+/* Selects the group of an earlier reminder that is due, and keeps any other that may be needed. */
 static void reminder_visit(const void *node, VISIT order, void *arg)
 {
     const struct reminder *reminder = *(struct reminder *const *)node;
@@ -188,9 +209,13 @@ static void reminder_visit(const void *node, VISIT order, void *arg)
     struct pass *pass = arg;
     if (order != postorder && order != leaf)
         return;
-    if (reminder->due_ms <= pass->begun_ms)
+
+    /* A resumed listing may be past the group, so the reminder waits for the next pass. */
+    if (reminder->due_ms <= pass->begun_ms && !pass->resumes)
         set_add(pass, &pass->groups, &AT_ONCE, group);
-    else
+    /* A listing of the group adds the reminder again, unless its upload has been completed. It
+     * cannot know since when an upload has been abandoned. */
+    else if (reminder->abandoned || !pass_lists(pass, group))
         set_add(pass, &pass->state->reminders, reminder, group);
 }
 
@@ -204,6 +229,64 @@ static int change_visit(const struct kho_result *change, void *arg)
         (key.kind != OBJECT_KEY_FOREIGN && !change->deleted))
         set_add(pass, &pass->groups, &AT_ONCE, key.name);
     return pass_continues(pass) ? 0 : pass->status;
+}
+
+/* --- The stored schedule ---------------------------------------------------------------------- */
+
+static void horizon_visit(const void *node, VISIT order, void *arg)
+{
+    uint64_t *horizon_ms = arg;
+    (void)order;
+    *horizon_ms = kho_min(*horizon_ms, (*(struct reminder *const *)node)->due_ms);
+}
+
+static uint64_t horizon_with_reminders(const struct sweep_collection *state)
+{
+    uint64_t horizon_ms = state->schedule.horizon_ms;
+    twalk_r(state->reminders.root, horizon_visit, &horizon_ms);
+    return horizon_ms;
+}
+
+/* Takes over the schedule of an earlier process. Without one, a full pass is due. */
+static void schedule_load(struct pass *pass)
+{
+    const struct sweep_options *options = pass->collector.options;
+    struct sweep_collection *state = pass->state;
+    struct sweep_schedule stored;
+    int status;
+    if (state->is_loaded || options->load == NULL)
+        return;
+    do
+        status = options->load(&pass->collector.store, options, &stored);
+    while (pass_retries(pass, status));
+    state->is_loaded = pass->status == 0;
+    if (status != 0)
+        return;
+
+    /* A horizon that comes from a wrong clock must not suspend the full passes. */
+    stored.horizon_ms = kho_min(stored.horizon_ms, wall_clock_ms() + FULL_INTERVAL_MS);
+    state->schedule = stored;
+    state->stored_ms = kho_feed_cursor_time_ms(&stored.cursor);
+    state->stored_horizon_ms = stored.horizon_ms;
+}
+
+/* Stores the schedule, if the stored one is at least `age_ms` old. A failure only costs the next
+ * process more work, so it is not reported. */
+static void schedule_store(struct pass *pass, uint64_t age_ms)
+{
+    const struct sweep_options *options = pass->collector.options;
+    struct sweep_collection *state = pass->state;
+    uint64_t now_ms = wall_clock_ms();
+    if (options->store == NULL ||
+        (now_ms >= state->stored_ms && now_ms - state->stored_ms < age_ms))
+        return;
+
+    struct sweep_schedule schedule = state->schedule;
+    schedule.horizon_ms = horizon_with_reminders(state);
+    if (options->store(&pass->collector.store, options, &schedule) != 0)
+        return;
+    state->stored_ms = now_ms;
+    state->stored_horizon_ms = schedule.horizon_ms;
 }
 
 /* --- Listing ---------------------------------------------------------------------------------- */
@@ -276,28 +359,27 @@ static int record_add(struct pass *pass, const struct kho_result *record)
     return 0;
 }
 
-/* Waits until the rate allows the next page, after a page of `bytes` that began at `begun_ns`. */
-static void pass_throttle(struct pass *pass, uint64_t begun_ns, uint64_t bytes)
+/* Notes that the listing of the whole collection has been swept up to `position`. */
+static void listing_reached(struct pass *pass, struct kho_cursor position)
 {
-    uint64_t rate = pass->collector.options->bytes_per_second;
-    uint64_t until_ns =
-        begun_ns +
-        (uint64_t)(1e9 * (double)bytes / (double)(rate != 0 ? rate : DEFAULT_BYTES_PER_SECOND));
-    pass_pause(pass, until_ns);
+    pass->state->schedule.position = position;
+    pass->collector.result->position = (struct sweep_position){pass->state->id, position};
+    schedule_store(pass, STORE_LISTING_MS);
 }
 
-/* Lists and sweeps a group, or the whole collection if `group` is NULL. It starts at `cursor`, and
- * advances that past the records that it has swept. */
-static int listing_sweep(struct pass *pass, const struct kho_item *group, struct kho_cursor *cursor)
+/* Lists and sweeps a group. If `group` is NULL, it continues the listing of the whole collection.
+ */
+static int listing_sweep(struct pass *pass, const struct kho_item *group)
 {
     struct kho_request request = {.operation = group != NULL ? KHO_OP_LIST_GROUP : KHO_OP_LIST,
                                   .items = group,
-                                  .count = PAGE_RECORDS,
-                                  .cursor = *cursor};
+                                  .count = PAGE_RECORDS};
+    if (group == NULL)
+        request.cursor = pass->state->schedule.position;
     uint64_t swept_ms = clock_ms();
     int status = 0;
     for (bool done = false; status == 0 && !done && pass->status == 0;) {
-        uint64_t begun_ns = clock_ns(), bytes_before = pass->collector.result->bytes;
+        uint64_t begun_ms = clock_ms(), bytes = 0;
         struct kho_completion page;
 
         /* A damaged record must not end the listing, so only the page's own status counts. */
@@ -308,8 +390,11 @@ static int listing_sweep(struct pass *pass, const struct kho_item *group, struct
         }
 
         status = page.status < 0 ? page.status : 0;
-        for (size_t i = 0; status == 0 && i < page.count; i++)
+        uint64_t took_ms = clock_ms() - begun_ms;
+        for (size_t i = 0; status == 0 && i < page.count; i++) {
+            bytes += key_pace_bytes(&page.records[i]);
             status = record_add(pass, &page.records[i]);
+        }
         request.cursor = page.next;
         done = page.done != 0;
         kho_completions_release(&page, 1);
@@ -322,11 +407,13 @@ static int listing_sweep(struct pass *pass, const struct kho_item *group, struct
         /* The cursor must not pass records that are listed but not yet swept, because a resumed
          * pass would skip them. */
         if (pass->record_count == 0 && status == 0 && pass->status == 0 && !done) {
-            *cursor = request.cursor;
+            if (group == NULL)
+                listing_reached(pass, request.cursor);
             swept_ms = clock_ms();
         }
 
-        pass_throttle(pass, begun_ns, pass->collector.result->bytes - bytes_before);
+        uint64_t rate = pass->collector.options->bytes_per_second;
+        pass_pause(pass, clock_ns() + key_pace_pause_ms(rate, bytes, took_ms) * 1000000);
     }
 
     records_sweep(pass);
@@ -341,8 +428,7 @@ static void group_visit(const void *node, VISIT order, void *arg)
         return;
     if (pass->status == 0) {
         int status = listing_sweep(
-            pass, &(struct kho_item){.key = reminder->group, .key_len = reminder->len},
-            &(struct kho_cursor){{0}});
+            pass, &(struct kho_item){.key = reminder->group, .key_len = reminder->len});
         pass->status = pass->status != 0 ? pass->status : status;
     }
     if (pass->status != 0)
@@ -359,53 +445,83 @@ static int change_ignore(const struct kho_result *change, void *arg)
     return 0;
 }
 
+/* Sets the feed's cursor, so that later passes see what changes during the listing. */
+static int listing_begin(struct pass *pass)
+{
+    struct sweep_schedule schedule = {.horizon_ms = pass->begun_ms + FULL_INTERVAL_MS,
+                                      .is_listing = true};
+    kho_feed_cursor_init(KHO_FEED_FROM_NOW, 0, 1, &schedule.cursor);
+    int status;
+    do
+        status = object_feed_round(&pass->collector.store, &schedule.cursor, change_ignore, NULL);
+    while (pass_retries(pass, status));
+    pass->state->schedule = status == 0 ? schedule : (struct sweep_schedule){0};
+    return status;
+}
+
 static int full_pass(struct pass *pass)
 {
     struct sweep_collection *state = pass->state;
-    struct sweep_position *position = &pass->collector.result->position;
-    bool resumed = position->collection == state->id;
-    if (!resumed)
-        *position = (struct sweep_position){.collection = state->id};
+    pass->lists_all = !pass->resumes;
+    int status = pass->resumes ? 0 : listing_begin(pass);
+    twalk_r(pass->earlier.root, reminder_visit, pass);
+    if (status != 0)
+        return status;
 
-    /* This precedes the listing, during which set_add() may bring the time forward. */
-    state->full_due_ms = pass->begun_ms + FULL_INTERVAL_MS;
+    pass->collector.result->position = (struct sweep_position){state->id, state->schedule.position};
+    status = listing_sweep(pass, NULL);
 
-    /* Set the feed's cursor before the listing, so that the next pass sees what changes
-     * meanwhile. */
-    kho_feed_cursor_init(KHO_FEED_FROM_NOW, 0, 1, &state->cursor);
-    int status;
-    do
-        status = object_feed_round(&pass->collector.store, &state->cursor, change_ignore, NULL);
-    while (pass_retries(pass, status));
-    if (status == 0)
-        status = listing_sweep(pass, NULL, &position->cursor);
-
-    /* A listing that has failed or was resumed has skipped records, so the next pass is a full one
-     * too. */
-    if (status != 0 || pass->status != 0 || resumed)
-        state->full_due_ms = 0;
+    /* The next pass continues an interrupted listing. After a lasting error, such as an invalid
+     * position, it begins a new one. */
+    if (status != 0 && !kho_error_is_retryable(status))
+        state->schedule = (struct sweep_schedule){0};
+    else if (status == 0 && pass->status == 0)
+        state->schedule.is_listing = false;
+    schedule_store(pass, 0);
     return status;
+}
+
+/* Lists the groups that have changed, and those with a reminder that is due. Returns KHO_ECURSOR,
+ * and does nothing, if the feed refuses its cursor. */
+static int partial_pass(struct pass *pass)
+{
+    struct sweep_collection *state = pass->state;
+    int status =
+        object_feed_round(&pass->collector.store, &state->schedule.cursor, change_visit, pass);
+    if (status == KHO_ECURSOR)
+        return status;
+    twalk_r(pass->earlier.root, reminder_visit, pass);
+    twalk_r(pass->groups.root, group_visit, pass);
+    if (status != 0 || pass->status != 0)
+        return status;
+
+    /* An earlier horizon would cost the next process a full pass. Reminders mostly go soon, and
+     * until then it is cheaper to let that process repeat the changes. */
+    if (horizon_with_reminders(state) < state->stored_horizon_ms)
+        schedule_store(pass, STORE_WORSE_MS);
+    else
+        schedule_store(pass, pass->groups.count > 0 ? 0 : STORE_IDLE_MS);
+    return 0;
 }
 
 static void collection_sweep(struct pass *pass)
 {
     struct sweep_collection *state = pass->state;
-    pass->begun_ms = wall_clock_ms();
-    pass->collector.cursor = &state->cursor;
+    schedule_load(pass);
+    if (pass->status != 0)
+        return;
 
-    /* Reminders that are due select their groups, and the others are kept for a later pass. */
+    pass->begun_ms = wall_clock_ms();
+    pass->collector.cursor = &state->schedule.cursor;
+    pass->resumes = state->schedule.is_listing;
     pass->earlier = state->reminders;
     state->reminders = (struct set){0};
-    twalk_r(pass->earlier.root, reminder_visit, pass);
 
-    /* List only the selected groups, unless a full pass is due or the feed refuses its cursor. */
     int status = KHO_ECURSOR;
-    if (pass->begun_ms < state->full_due_ms)
-        status = object_feed_round(&pass->collector.store, &state->cursor, change_visit, pass);
+    if (!pass->resumes && pass->begun_ms < state->schedule.horizon_ms)
+        status = partial_pass(pass);
     if (status == KHO_ECURSOR)
         status = full_pass(pass);
-    else
-        twalk_r(pass->groups.root, group_visit, pass);
 
     /* A cancelled pass is no failure, nor is a collection that has gone meanwhile. */
     status = pass->status != 0 ? pass->status : status;
@@ -441,8 +557,7 @@ int sweep_pass(struct sweep *sweep, struct kho_queue *queue, const struct sweep_
     struct sweep before = *sweep;
     struct found **records = calloc(ENTRIES_MAX, sizeof *records);
     int status = object_call(&cluster, (struct kho_request){.operation = KHO_OP_COLLECTIONS}, &map);
-    *ret_result = (struct sweep_result){.status = records != NULL ? status : -ENOMEM,
-                                        .position = options->from};
+    *ret_result = (struct sweep_result){.status = records != NULL ? status : -ENOMEM};
 
     /* The loop moves the states that are still needed back from `before`. After an error, the sweep
      * keeps them all. */
@@ -468,10 +583,9 @@ int sweep_pass(struct sweep *sweep, struct kho_queue *queue, const struct sweep_
 
         ret_result->collections++;
 
-        /* A resumed pass skips the collections before the one at which it was interrupted. */
         if (pass.state == NULL)
             failure_note(&pass, -ENOMEM, (struct object_name){0});
-        else if (info->id >= options->from.collection && pass_continues(&pass))
+        else if (pass_continues(&pass))
             collection_sweep(&pass);
         if (pass.status == KHO_ECANCELED)
             ret_result->status = KHO_ECANCELED;

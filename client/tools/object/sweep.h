@@ -17,6 +17,16 @@ struct sweep_position {
     struct kho_cursor cursor;
 };
 
+/* What another process needs to continue the sweep of a collection. All garbage that becomes due
+ * before the horizon is either in a group that the feed reports after `cursor`, or is still ahead
+ * of the listing. Names may be personal data, so a schedule has none. */
+struct sweep_schedule {
+    struct kho_feed_cursor cursor;
+    uint64_t horizon_ms;        /* when the whole collection must be listed again */
+    bool is_listing;            /* a listing of the whole collection is unfinished */
+    struct kho_cursor position; /* how far that has been swept */
+};
+
 struct sweep_result {
     int status;              /* 0, or the first error */
     char collection[65];     /* the collection in which that error occurred */
@@ -32,20 +42,25 @@ struct sweep_result {
 };
 
 struct sweep_options {
-    const char *only;           /* the one collection to examine, or NULL for all */
-    uint64_t grace_ms;          /* how long unused records stay */
-    uint64_t upload_grace_ms;   /* the age at which an unfinished upload is aborted */
-    uint64_t bytes_per_second;  /* of listed values, as in struct kho_repair_options */
-    bool dry_run;               /* only count what would be deleted and aborted */
-    unsigned retries;           /* of a page that fails transiently; retry N waits N - 1 seconds */
-    struct sweep_position from; /* the position of an interrupted pass to continue, or zero */
+    const char *only;          /* the one collection to examine, or NULL for all */
+    uint64_t grace_ms;         /* how long unused records stay */
+    uint64_t upload_grace_ms;  /* the age at which an unfinished upload is aborted */
+    uint64_t bytes_per_second; /* as in key_pace.h */
+    bool dry_run;              /* only count what would be deleted and aborted */
+    unsigned retries;          /* of a page that fails transiently; retry N waits N - 1 seconds */
+    /* These keep the schedules across processes, unless they are NULL. They return 0 or an error,
+     * which is KHO_ENOTFOUND if there is no schedule for this collection and these options. */
+    int (*load)(const struct object_store *collection, const struct sweep_options *options,
+                struct sweep_schedule *ret_schedule);
+    int (*store)(const struct object_store *collection, const struct sweep_options *options,
+                 const struct sweep_schedule *schedule);
     /* Is called often during a pass. If it returns false, the pass ends with KHO_ECANCELED. */
     bool (*proceed)(const struct sweep_result *so_far, void *arg);
     void *arg;
 };
 
-/* What a sweep remembers between its passes. The first pass lists whole collections, for which the
- * nodes read every value. Later passes list only the groups that have changed or that have work
+/* What a sweep remembers between its passes. The first pass lists the keys of each collection that
+ * has no stored schedule. Later passes list only the groups that have changed or that have work
  * left, and each whole collection once per month. A zeroed struct is the start. */
 struct sweep {
     struct sweep_collection *collections;

@@ -207,7 +207,7 @@ def test_sweep_continues_a_pass(clock, cluster):
             cluster.kho("put", "scans", name, "-", stdin=bytes(50 << 20), within=PATIENCE)
     clock.step(2 * HOUR)
     # If a step of the clock timed out a call, the sweep would leave that name to its next pass.
-    slow = start(cluster, "slow", "repair", "--max-rate", "200K", "--deadline", "1h")
+    slow = start(cluster, "slow", "repair", "--max-rate", "800", "--deadline", "1h")
 
     def has_advanced():
         clock.step(5 * MINUTE)

@@ -5,6 +5,7 @@
 
 #include <internal/base/clock.h>
 
+#include "client/tools/agent/repair/sweep_schedule.h"
 #include "client/tools/ops/base/escape.h"
 #include "client/tools/ops/base/memory.h"
 #include "client/tools/ops/base/text.h"
@@ -93,14 +94,12 @@ static int pass_start(struct sweeper *sweeper, const struct connection *connecti
 
     /* The thread gets a copy of the options, because a reload may change `wanted`. */
     sweeper->options = sweeper->wanted;
-
-    /* The pass continues where the job record says that an unfinished one has stopped. */
-    sweeper->position.collection = counts->sweep.unit;
-    memcpy(sweeper->position.cursor.bytes, counts->sweep.cursor, sizeof counts->sweep.cursor);
-    sweeper->options.from = sweeper->position;
+    sweeper->options.load = sweep_schedule_load;
+    sweeper->options.store = sweep_schedule_store;
     sweeper->options.proceed = proceed;
     sweeper->options.arg = sweeper;
 
+    sweeper->position = (struct sweep_position){0};
     sweeper->ended = sweeper->cancelled = sweeper->failed = false;
     status = -pthread_create(&sweeper->thread, NULL, pass_run, sweeper);
     sweeper->running = status == 0;

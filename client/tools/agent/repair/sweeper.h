@@ -31,8 +31,8 @@ struct sweeper {
 };
 
 /* Logs a pass that has ended, and notes it in `record`. If `may_start` is set, it then starts a
- * pass if one is due, which is six times per grace period. The pass continues the one that
- * `record` shows as unfinished. It does not block. */
+ * pass if one is due, which is six times per grace period. The pass continues from the stored
+ * schedules (sweep_schedule.h). It does not block. */
 void sweeper_poll(struct sweeper *sweeper, const struct connection *connection, bool may_start,
                   struct record *record);
 /* Makes a running pass end soon. */

@@ -131,7 +131,7 @@ const struct command command_sweep = {
     .summary = "Free the space of replaced objects and abandoned uploads.",
     .details = "The chunks of a replaced or deleted object, and those of an unfinished upload, "
                "count towards the quota until a sweep deletes them. The repair daemon sweeps by "
-               "itself. This command reads whole collections, and is safe to interrupt and to "
+               "itself. This command lists all their keys, and is safe to interrupt and to "
                "repeat.\n\n"
                "Shorter grace periods can make downloads and uploads fail, but never harm a "
                "current object.",

@@ -18,6 +18,7 @@
  *   removed/HASH a node that has left the map; see removed_nodes.h
  *   lost/ID      when a promotion has declared the cluster ID lost; see backup/create/handover.h
  *   expiry/NAME/ the schedule of each lane for the collection NAME; see repair/expiry_schedule.h
+ *   sweep/NAME   the schedule of its sweep; see agent/repair/sweep_schedule.h
  *   waived/KEY   the waiver of one of these reports; see health/protection.h
  *
  * node/rpc/access.c says who may write each. A reader must tolerate a missing or malformed one. */
@@ -44,6 +45,7 @@
 #define HEALTH_PREFIX_WAIVER    "waived/"
 #define HEALTH_PREFIX_BACKUP    "backup/"
 #define HEALTH_PREFIX_EXPIRY    "expiry/"
+#define HEALTH_PREFIX_SWEEP     "sweep/"
 #define HEALTH_PREFIX_RESTORE   "restore/"
 #define HEALTH_PREFIX_VACATED   "vacated/"
 #define HEALTH_PREFIX_REMOVED   "removed/"

@@ -4,7 +4,7 @@
  * pauses, and fetches the next page. Unless the rate is unlimited, the pause grows with the page's
  * size and duration, so the pass slows down when the nodes are busy. The collection's settings are
  * read again for each page, so that an admin can stop a mistaken retention. Legal holds are
- * skipped.
+ * skipped. No stage reads large values (key_scan.h).
  *
  * The stages of a collection depend on its schedule (expiry_schedule.h):
  *   LOAD     Read the stored schedule, unless the one in memory covers the present.
@@ -40,9 +40,11 @@
 #include <internal/base/resources.h>
 
 #include <internal/api/audit.h>
+#include <internal/api/key_scan.h>
 #include <kho/feed.h>
 
 #include "client/lib/object/head.h"
+#include "client/tools/object/key_pace.h"
 #include "client/tools/ops/base/memory.h"
 #include "client/tools/ops/cluster/reserved.h"
 
@@ -52,8 +54,6 @@ enum {
     DUE_PAGE_KEYS = 1024,
     CHANGE_COST = 8,      /* reading one change costs as much as scanning this many records */
     CHANGES_FREE = 16384, /* up to this many changes are never a reason for a scan */
-    PAUSE_FACTOR = 4,     /* ratio of the pause after a page to the time that the page took */
-    BUSY_PAUSE_MAX_MS = 5000,
     RESUMED_PARTS = 64
 };
 
@@ -152,13 +152,10 @@ static bool stage_reads_records(const struct expiry *expiry)
 
 static uint64_t pause_ms(const struct expiry *expiry)
 {
-    if (expiry->cancelled || !stage_reads_records(expiry) ||
-        expiry->bytes_per_second == KHO_RATE_UNLIMITED)
+    if (expiry->cancelled || !stage_reads_records(expiry))
         return 0;
-    uint64_t rate = expiry->bytes_per_second != 0 ? expiry->bytes_per_second : KHO_RATE_DEFAULT;
-    uint64_t took_ms = now_ms(expiry) - expiry->page_begun_ms;
-    return kho_max(kho_min(PAUSE_FACTOR * took_ms, BUSY_PAUSE_MAX_MS),
-                   expiry->page_bytes * 1000 / rate);
+    return key_pace_pause_ms(expiry->bytes_per_second, expiry->page_bytes,
+                             now_ms(expiry) - expiry->page_begun_ms);
 }
 
 /* Finishes a page. After an error, the rest of the stage is skipped. */
@@ -169,7 +166,6 @@ static void page_end(struct expiry *expiry, int status)
         expiry->stage_ended = expiry->missed = true;
     if (status != 0 && (expiry->stage == EXPIRY_DUE || expiry->stage == EXPIRY_ALL))
         note_error(expiry, status);
-    expiry->result.bytes += expiry->page_bytes;
     uv_timer_start(&expiry->timer, on_timer, pause_ms(expiry), 0);
     expiry->report(expiry);
 }
@@ -225,7 +221,8 @@ static void delete_expired(struct expiry *expiry, const struct kho_collection_in
     size_t expired = 0;
     for (size_t i = 0; i < count; i++) {
         const struct kho_result *record = &results[i];
-        expiry->page_bytes += record->key_len + record->value_len;
+        expiry->result.bytes += record->key_len + record->value_len;
+        expiry->page_bytes += key_pace_bytes(record);
         if (record->status == KHO_ENOTFOUND || record->deleted)
             continue;
         /* Only the head of an object expires. The sweep deletes its other records. */
@@ -375,10 +372,10 @@ static int stage_open(struct expiry *expiry)
     const struct kho_collection_info *settings = current_collection(expiry);
     KHO_ASSERT(settings != NULL);
     struct kho *client = expiry->connection->client;
-    const struct kho_feed_options options = {.headers_only = expiry->stage == EXPIRY_CHANGES,
-                                             .disk_order = 1,
-                                             .value_len_max =
-                                                 settings->objects ? OBJECT_HEAD_MAX : 0};
+    const struct kho_feed_options options = {
+        .headers_only = expiry->stage == EXPIRY_CHANGES ? 1 : FEED_KEY_SCAN,
+        .disk_order = 1,
+        .value_len_max = settings->objects ? OBJECT_HEAD_MAX : 0};
 
     expiry->stage_ended = expiry->missed = false;
     expiry->stage_records = 0;
@@ -391,7 +388,7 @@ static int stage_open(struct expiry *expiry)
     if (expiry->stage == EXPIRY_ALL) {
         expiry_schedule_fini(expiry->schedule); /* a zeroed one takes no entries */
         if (!settings->objects && expiry->parts == 1)
-            return kho_scan_open(client, expiry->name, 0, &expiry->scan);
+            return kho_key_scan_open(client, expiry->name, 0, &expiry->scan);
         kho_feed_cursor_init(KHO_FEED_FROM_START, expiry->position.part, expiry->parts, &from);
     } else if (expiry->stage != EXPIRY_CHANGES && expiry->stage != EXPIRY_FIRST) {
         return 0;

@@ -17,6 +17,7 @@
 #include <internal/proto/key.h>
 #include <kho/object.h>
 
+#include "client/lib/object/commit.h"
 #include "client/tools/object/sweep.h"
 #include "client/tools/object/upload.h"
 
@@ -52,6 +53,11 @@ static struct cluster {
     unsigned at; /* the request with this number gets `fault`, or is preceded by `intruder` */
     enum fault fault;
     void (*intruder)(void);
+    bool keeps_schedule, has_schedule; /* the sweep stores its schedule in the next member */
+    struct sweep_schedule schedule;
+    unsigned cancel_at; /* a sweep is cancelled once there have been this many requests, unless 0 */
+    size_t page_records; /* the limit of a page of KHO_OP_LIST, or 0 */
+    size_t listed;       /* the records in all such pages */
 } cluster;
 
 static struct object_store store;
@@ -128,14 +134,18 @@ static struct kho_result write_perform(const struct kho_request *request,
     return (struct kho_result){.version = {record->counter, 0}};
 }
 
-/* Lists all records in one page. A feed reports every key, and never skips what it has reported. */
+/* Lists all records, normally in one page. A feed reports every key, and never skips what it has
+ * reported. */
 static void listing_perform(const struct kho_request *request, struct kho_result *results,
                             struct kho_completion *done)
 {
     static const struct kho_feed_cursor cursor = {{1}};
     bool is_feed = request->operation == KHO_OP_FEED;
-    cluster.full_listings += request->operation == KHO_OP_LIST;
-    for (size_t i = 0; i < cluster.count; i++) {
+    bool is_full = request->operation == KHO_OP_LIST;
+    size_t i = is_full ? kho_load32(request->cursor.bytes) : 0;
+    size_t limit = is_full && cluster.page_records > 0 ? cluster.page_records : SIZE_MAX;
+    cluster.full_listings += is_full && i == 0;
+    for (; i < cluster.count && done->count < limit; i++) {
         const struct stored *record = cluster.records[i];
         if (is_feed ? record->counter == 0 : record->value == NULL)
             continue;
@@ -143,7 +153,9 @@ static void listing_perform(const struct kho_request *request, struct kho_result
         results[done->count].status = 0;
         results[done->count++].deleted = record->value == NULL;
     }
-    done->done = 1;
+    cluster.listed += is_full ? done->count : 0;
+    kho_store32(done->next.bytes, (uint32_t)i);
+    done->done = i == cluster.count;
     done->feed_cursor = &cursor;
 }
 
@@ -316,11 +328,26 @@ static int get(void)
     return status == 0 ? size : status;
 }
 
-static bool always(const struct sweep_result *so_far, void *arg)
+static bool proceed(const struct sweep_result *so_far, void *arg)
 {
     (void)so_far;
     (void)arg;
-    return true;
+    return cluster.cancel_at == 0 || cluster.requests < cluster.cancel_at;
+}
+
+static int schedule_load(const struct object_store *, const struct sweep_options *,
+                         struct sweep_schedule *ret_schedule)
+{
+    *ret_schedule = cluster.schedule;
+    return cluster.has_schedule ? 0 : KHO_ENOTFOUND;
+}
+
+static int schedule_store(const struct object_store *, const struct sweep_options *,
+                          const struct sweep_schedule *schedule)
+{
+    cluster.schedule = *schedule;
+    cluster.has_schedule = cluster.keeps_schedule;
+    return 0;
 }
 
 static struct sweep_result pass(struct sweep *sweep, uint64_t grace_ms, uint64_t upload_grace_ms)
@@ -329,7 +356,9 @@ static struct sweep_result pass(struct sweep *sweep, uint64_t grace_ms, uint64_t
                                           .upload_grace_ms = upload_grace_ms,
                                           .bytes_per_second = KHO_RATE_UNLIMITED,
                                           .retries = 1,
-                                          .proceed = always};
+                                          .load = schedule_load,
+                                          .store = schedule_store,
+                                          .proceed = proceed};
     struct sweep fresh = {NULL};
     struct sweep_result result;
     (void)sweep_pass(sweep != NULL ? sweep : &fresh, NULL, &options, &result);
@@ -545,6 +574,80 @@ static void test_a_busy_name(void **state)
     assert_int_equal(live_count(), 1);
     assert_int_equal(cluster.full_listings, 1);
     sweep_fini(&sweep);
+}
+
+/* A restarted sweep lists everything again only when garbage is due that it cannot find otherwise.
+ */
+static void test_a_sweep_restarts(void **state)
+{
+    (void)state;
+    cluster.keeps_schedule = true;
+    assert_int_equal(put(20000), 0);
+    for (int start = 0; start < 2; start++)
+        assert_int_equal(pass(NULL, HOUR_MS, HOUR_MS).status, 0);
+    assert_int_equal(cluster.full_listings, 1);
+
+    /* The feed will report this garbage again, so the stored schedule stays as it is. */
+    assert_int_equal(put(1), 0);
+    assert_int_equal(pass(NULL, HOUR_MS, HOUR_MS).waiting, 1);
+    assert_true(cluster.schedule.horizon_ms > wall_clock_ms() + 29 * DAY_MS);
+    assert_int_equal(cluster.full_listings, 1);
+
+    /* The feed does not report what a full pass has found. */
+    cluster.schedule.horizon_ms = 0;
+    assert_int_equal(pass(NULL, HOUR_MS, HOUR_MS).waiting, 1);
+    assert_int_equal(cluster.full_listings, 2);
+    assert_in_range(cluster.schedule.horizon_ms, wall_clock_ms(), wall_clock_ms() + HOUR_MS);
+}
+
+/* An upload that has been completed no longer brings the horizon forward. */
+static void test_a_completed_upload_leaves_no_reminder(void **state)
+{
+    struct sweep sweep = {NULL};
+    (void)state;
+    cluster.keeps_schedule = true;
+    struct object_upload upload = upload_begin((struct object_metadata){NULL, 0});
+    assert_int_equal(pass(&sweep, HOUR_MS, DAY_MS).status, 0);
+    assert_true(cluster.schedule.horizon_ms <= wall_clock_ms() + DAY_MS);
+
+    assert_int_equal(marker_delete(&store, NAME, &upload.id), 0);
+    assert_int_equal(pass(&sweep, HOUR_MS, DAY_MS).status, 0);
+    assert_true(cluster.schedule.horizon_ms > wall_clock_ms() + 29 * DAY_MS);
+    object_upload_fini(&upload);
+    sweep_fini(&sweep);
+}
+
+/* Wherever a restart interrupts a full pass, the next process completes it, and does not repeat it.
+ */
+static void test_a_listing_continues_after_a_restart(void **state)
+{
+    enum { HEADS = 6 };
+    bool interrupted = true;
+    for (unsigned request = 3; interrupted; request++) {
+        reset(state);
+        cluster.keeps_schedule = true;
+        cluster.page_records = 2;
+        for (int i = 0; i < HEADS; i++) {
+            const struct kho_item head = {
+                .key = "abcdef" + i, .key_len = 1, .value = "", .value_len = 1};
+            assert_int_equal(object_record_write(&store, KHO_OP_PUT, &head, NULL), 0);
+        }
+        assert_int_equal(put(20000), 0);
+        assert_int_equal(put(1), 0);
+
+        cluster.cancel_at = cluster.requests + request;
+        interrupted = pass(NULL, 0, 0).status == KHO_ECANCELED;
+        size_t listed = cluster.listed;
+        cluster.cancel_at = 0;
+        sweep_all();
+        assert_int_equal(live_count(), HEADS + 1);
+        assert_false(cluster.schedule.is_listing);
+        assert_true(cluster.listed - listed <= HEADS + 2 - (listed - 1) / 2 * 2);
+
+        listed = cluster.listed;
+        sweep_all();
+        assert_int_equal(cluster.listed, listed);
+    }
 }
 
 /* A full pass continues after a timeout of its feed (request 2) or of its listing (request 3). */
@@ -835,6 +938,9 @@ int main(void)
                                        TEST(test_a_change_precedes_each_request_of_a_sweep),
                                        TEST(test_grace_periods),
                                        TEST(test_a_busy_name),
+                                       TEST(test_a_sweep_restarts),
+                                       TEST(test_a_completed_upload_leaves_no_reminder),
+                                       TEST(test_a_listing_continues_after_a_restart),
                                        TEST(test_a_page_of_a_sweep_times_out),
                                        TEST(test_copies_are_not_swept),
                                        TEST(test_broken_objects),
