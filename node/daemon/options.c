@@ -160,7 +160,7 @@ static const struct spec run_specs[] = {
      KIND_SIZE, FILE_RELOADED, FIELD(recluster_rate), 0, 16 * GIB},
     {{"scrub-days", "N",
       "Read all data and verify its checksums every N days, 0 to 3650. 0 disables the scrub. "
-      "Default: 14."},
+      "Default: 14, which takes 16 MiB/s for 20 TB."},
      KIND_NUMBER, FILE_RELOADED, FIELD(scrub_days), 0, 3650},
     {{"audit-max", "SIZE",
       "Disk space for the audit log of a secured cluster, divided among the shards; each gets at "

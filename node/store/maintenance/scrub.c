@@ -8,6 +8,7 @@
 #include "node/store/state/damage.h"
 
 static const uint64_t POLL_NS = SECOND_NS;
+static const uint64_t BURST_BYTES_MAX = 8 << 20;
 static const double OVERDUE_NS_PER_BYTE = 1e9 / (16 << 20);
 
 void scrub_init(struct scrub *scrub, struct store_state *shared, const struct log *log,
@@ -69,13 +70,6 @@ uint64_t scrub_age(const struct scrub *scrub)
     return age == UINT64_MAX ? 0 : age / 1000;
 }
 
-static void open_at(struct scrub *scrub, uint64_t position)
-{
-    const struct segment *s = manifest_segment(&scrub->shared->manifest, scrub->slot);
-    scrub->position = position;
-    read_window_open(&scrub->read_window, s->file, s->size);
-}
-
 /* Advances the purge check, and starts verifying the least recently checked segment. If none is
  * due, the scrub stays inactive until the next poll. */
 static void begin_segment(struct scrub *scrub, struct kho_now now)
@@ -102,7 +96,8 @@ static void begin_segment(struct scrub *scrub, struct kho_now now)
     scrub->active = true;
     scrub->end = scrub_limit(s);
     scrub->next_ns = now.mono_ns;
-    open_at(scrub, segment_start(s->alignment));
+    scrub->position = segment_start(s->alignment);
+    scrub->in_burst = false;
 }
 
 /* --- Verifying -------------------------------------------------------------------------------- */
@@ -217,17 +212,45 @@ static void finish_segment(struct scrub *scrub, struct segment *s, struct kho_no
                 : "it will not be recompacted, because --compact-rate 0 disables compaction");
 }
 
-/* Returns how long to wait after a slice of this many bytes. */
-static uint64_t pause_ns(const struct scrub *scrub, uint64_t bytes)
+/* Returns the time that this many bytes may take at the scrub's rate. */
+static uint64_t paced_ns(const struct scrub *scrub, uint64_t bytes)
 {
     uint64_t total, pass_ms = scrub->shared->options.scrub_ms;
     least_recently_checked(scrub->shared, scrub->now_ms, &total);
     double ns_per_byte = total > 0 ? (double)pass_ms * 1e6 / (double)total : 0;
-    double paced_ns = ns_per_byte * (double)bytes;
+    double even_ns = ns_per_byte * (double)bytes;
     /* The pause ends when a segment becomes overdue. */
     uint64_t left_ms = pass_ms - kho_min(pass_ms, scrub_age(scrub) * 1000);
     double longest_ns = (double)left_ms * 1e6 + OVERDUE_NS_PER_BYTE * (double)bytes;
-    return (uint64_t)(paced_ns < longest_ns ? paced_ns : longest_ns);
+    return (uint64_t)(even_ns < longest_ns ? even_ns : longest_ns);
+}
+
+static void burst_begin(struct scrub *scrub, const struct segment *s, struct kho_now now)
+{
+    uint64_t slices = SECOND_NS / kho_max(paced_ns(scrub, SCRUB_SLICE), 1);
+    uint64_t bytes = kho_min(kho_max(slices, 1) * SCRUB_SLICE, BURST_BYTES_MAX);
+    scrub->in_burst = true;
+    scrub->burst_from = scrub->position;
+    scrub->burst_end = kho_min(scrub->position + bytes, scrub->end);
+    scrub->burst_begun_ns = now.mono_ns;
+
+    /* The buffer is freed after the burst, so anything that is read beyond it is read twice. */
+    read_window_open(&scrub->read_window, s->file, s->size);
+    scrub->read_window.ahead_end = scrub->burst_end;
+}
+
+static void burst_finish(struct scrub *scrub, bool lacks_memory, struct kho_now now)
+{
+    uint64_t took_ns = now.mono_ns - scrub->burst_begun_ns;
+    uint64_t allowed_ns = paced_ns(scrub, scrub->position - scrub->burst_from);
+    uint64_t pause_ns =
+        kho_max(allowed_ns - kho_min(allowed_ns, took_ns), kho_min(took_ns, SECOND_NS));
+    scrub->next_ns = now.mono_ns + (lacks_memory ? POLL_NS : pause_ns);
+    scrub->in_burst = false;
+
+    /* The next burst is not due for a while, so free the buffer until then. */
+    read_window_fini(&scrub->read_window);
+    read_window_init(&scrub->read_window, scrub->shared);
 }
 
 void scrub_set_period(struct scrub *scrub, uint64_t scrub_ms)
@@ -263,9 +286,12 @@ void scrub_step(struct scrub *scrub, struct kho_now now)
         return;
     }
 
+    if (!scrub->in_burst)
+        burst_begin(scrub, s, now);
     uint64_t from = scrub->position;
     int result = 1;
-    while (result == 1 && scrub->position < scrub->end && scrub->position - from < SCRUB_SLICE)
+    while (result == 1 && scrub->position < scrub->burst_end &&
+           scrub->position - from < SCRUB_SLICE)
         result = verify_next(scrub, s, now);
 
     /* The count of readers keeps the segment's file open until scrub_completed(). */
@@ -277,13 +303,8 @@ void scrub_step(struct scrub *scrub, struct kho_now now)
 
     if (scrub->position >= scrub->end)
         finish_segment(scrub, s, now);
-    scrub->next_ns = now.mono_ns + (result < 0 ? POLL_NS : pause_ns(scrub, scrub->position - from));
-
-    /* The next slice is not due for a while, so free the buffer until then. */
-    read_window_fini(&scrub->read_window);
-    read_window_init(&scrub->read_window, shared);
-    if (scrub->active)
-        open_at(scrub, scrub->position);
+    if (result < 0 || scrub->position >= scrub->burst_end)
+        burst_finish(scrub, result < 0, now);
 }
 
 uint64_t scrub_deadline(const struct scrub *scrub)

@@ -7,6 +7,9 @@
  * segment is not checked again within half of that time. A check time in the future comes from a
  * wrong clock, and counts as never checked.
  *
+ * The scrub reads in *bursts*, each of which covers about a second of that rate. A hard disk thus
+ * needs few seeks, however much it holds. On a slow disk, it still pauses half of the time.
+ *
  * A restart begins the current segment again, which on a small shard takes days. So that restarts,
  * downtime and clock faults cannot postpone a check, the rate is at least 16 MiB/s while any
  * segment has gone unchecked for a whole period.
@@ -36,6 +39,9 @@ struct scrub {
     uint32_t slot;
     uint64_t segment; /* segment id */
     uint64_t position, end;
+    bool in_burst;
+    uint64_t burst_from, burst_end; /* offsets; the last commit may extend beyond the end */
+    uint64_t burst_begun_ns;
     bool found_corruption; /* corruption was found in this segment */
     bool checks_purge;     /* this scan also serves the purge check (purge_check.h) */
     uint64_t next_ns;      /* when to continue reading, or to choose a segment */

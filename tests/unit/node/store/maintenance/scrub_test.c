@@ -286,11 +286,37 @@ static void period_changes(void **state)
     assert_true(rig->store->scrub.bytes >= bytes + (uint64_t)KEYS * LEN);
 }
 
+static uint64_t g_read_bytes;
+
+static bool count_read(const struct op *op)
+{
+    g_read_bytes += op->kind == OP_READ ? op->len : 0;
+    return false;
+}
+
+/* The disk reads each byte once per pass, both at a low rate and in longer bursts. */
+static void reads_each_byte_once(void **state)
+{
+    struct rig *rig = *state;
+    struct scrub *scrub = &rig->store->scrub;
+    rig->holds = count_read;
+    for (uint64_t period_ms = PASS_MS; period_ms >= PASS_MS / 100; period_ms /= 100) {
+        uint64_t before = scrub->bytes;
+        g_read_bytes = 0;
+        scrub_set_period(scrub, period_ms);
+        for (uint32_t i = 0; i < 400; i++)
+            rig_pass(rig, period_ms / 100);
+        assert_true(scrub->bytes - before >= KEYS * LEN);
+        assert_in_range(g_read_bytes, scrub->bytes - before, (scrub->bytes - before) * 21 / 20);
+    }
+}
+
 int main(void)
 {
 #define SCRUB_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
         SCRUB_TEST(reads_all),
+        SCRUB_TEST(reads_each_byte_once),
         SCRUB_TEST(period_changes),
         SCRUB_TEST(body),
         SCRUB_TEST(corrupt_commit_header),
