@@ -6,14 +6,14 @@
 #define KHO_CLIENT_TOOLS_OBJECT_KEY_PACE_H
 
 #include <internal/api/repair.h>
-#include <internal/proto/record.h>
+#include <internal/base/base.h>
 
 /* Returns about how many bytes a node reads for the key of a record. */
 static inline uint64_t key_pace_bytes(const struct kho_result *record)
 {
-    enum { LARGE_RECORD_BYTES = 4096 };
+    enum { SMALL_RECORD_MAX = 16 << 10, LARGE_RECORD_BYTES = 4096 };
     uint64_t bytes = record->key_len + record->value_len;
-    return bytes <= KHO_BLOCK_RAW_MAX ? bytes : LARGE_RECORD_BYTES;
+    return bytes <= SMALL_RECORD_MAX ? bytes : LARGE_RECORD_BYTES;
 }
 
 /* Returns the pause after a page that has taken `took_ms`. `bytes` is the sum of key_pace_bytes(),
