@@ -27,14 +27,12 @@ void choice_init(struct choice *choice, const struct run *run, unsigned index, b
      * become dead one after the other, and compaction would have nothing to copy. */
     choice->rng = rng_from_seed(uv_hrtime() * RUN_WORKERS + index);
     zipf_init(&choice->zipf, run->records->count);
-    choice->being_written = run_allocate(run->records->count, sizeof(bool));
     if (each_once)
         shuffle_own_records(choice);
 }
 
 void choice_fini(struct choice *choice)
 {
-    free(choice->being_written);
     free(choice->unwritten);
 }
 
@@ -45,12 +43,12 @@ static uint32_t draw_rank(struct choice *choice)
                                          : rng_below(&choice->rng, records->count));
 }
 
-/* Draws one of the writer's own records that it is not writing already. */
+/* Draws one of the writer's own records. */
 static uint32_t draw_for_put(struct choice *choice)
 {
     for (;;) {
         uint32_t number = choice->run->records->count - 1 - draw_rank(choice);
-        if (number % RUN_WRITERS == choice->index && !choice->being_written[number])
+        if (number % RUN_WRITERS == choice->index)
             return number;
     }
 }
@@ -74,15 +72,13 @@ static bool choose(struct choice *choice, enum call_kind kind, uint32_t *ret_num
 size_t choice_next(struct choice *choice, enum call_kind kind, size_t wanted, uint32_t *ret_numbers)
 {
     size_t count = 0;
-    for (; count < wanted && choose(choice, kind, &ret_numbers[count]); count++)
-        if (kind == CALL_PUT)
-            choice->being_written[ret_numbers[count]] = true;
+    while (count < wanted && choose(choice, kind, &ret_numbers[count]))
+        count++;
     return count;
 }
 
-void choice_end_put(struct choice *choice, uint32_t number, bool succeeded)
+void choice_note_failed_put(struct choice *choice, uint32_t number)
 {
-    choice->being_written[number] = false;
-    if (!succeeded && choice->unwritten != NULL)
+    if (choice->unwritten != NULL)
         choice->unwritten[choice->unwritten_count++] = number;
 }

@@ -1,8 +1,9 @@
 /* choice.h: chooses the records that a worker writes or reads next.
  *
- * Writer `index` has the records whose number modulo RUN_WRITERS is `index`. It is never given a
- * record whose put is still in flight. If the load is skewed, the most written records are the
- * least read ones. Otherwise, the popular records would always be too new for any cache. */
+ * Writer `index` has the records whose number modulo RUN_WRITERS is `index`. It may draw one
+ * whose put is still in flight, even twice for one call. If the load is skewed, the most written
+ * records are the least read ones. Otherwise, the popular records would always be too new for any
+ * cache. */
 #ifndef KHO_BENCH_SUSTAINED_CHOICE_H
 #define KHO_BENCH_SUSTAINED_CHOICE_H
 
@@ -14,7 +15,6 @@ struct choice {
     unsigned index;
     struct rng rng;
     struct zipf zipf;
-    bool *being_written; /* indexed by the record's number */
 
     /* If each record is written once: a stack of those that still need a put. Otherwise NULL. */
     uint32_t *unwritten;
@@ -28,10 +28,10 @@ void choice_init(struct choice *choice, const struct run *run, unsigned index, b
 void choice_fini(struct choice *choice);
 
 /* Stores the numbers of the records for the next call, and returns their count, which is at most
- * `wanted`. It is 0 if the work has ended. Each record of a put needs a choice_end_put(). */
+ * `wanted`. It is 0 if the work has ended. */
 size_t choice_next(struct choice *choice, enum call_kind kind, size_t wanted,
                    uint32_t *ret_numbers);
-/* Notes that the put of a record has ended. With `each_once`, a failed one is chosen again. */
-void choice_end_put(struct choice *choice, uint32_t number, bool succeeded);
+/* Notes that the put of a record has failed. With `each_once`, the record is chosen again. */
+void choice_note_failed_put(struct choice *choice, uint32_t number);
 
 #endif

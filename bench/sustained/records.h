@@ -2,7 +2,7 @@
  *
  * The records are numbered from 0. A record's number and *revision* determine its value
  * (bench/data/value.h). Each put has the record's next revision, starting at 1. Only one process
- * writes a record, with one put at a time, so a higher revision is always the newer one.
+ * writes a record, and its client keeps their order, so a higher revision is always the newer one.
  *
  * A file has the revisions of all records. Every process of the load maps it, and it lasts from
  * one phase to the next. The check therefore covers every write, and not only a sample. */
@@ -26,8 +26,8 @@ enum {
     /* A put has as many records as these two bounds allow. */
     RECORDS_PER_PUT_MAX = 256,
     RECORDS_PUT_BYTES_MAX = 256000,
-    /* The records must fill this many puts, which is twice those in flight. Otherwise a writer
-     * would hardly find any that it is not already writing. */
+    /* The records must fill this many puts, which is twice those in flight. Otherwise most
+     * puts would be superseded, even in a uniform load. */
     RECORDS_PUTS_MIN = 48
 };
 

@@ -43,10 +43,13 @@ static int end_put(struct caller *caller, size_t i, const struct kho_result *res
 {
     struct worker *worker = caller->worker;
     uint32_t number = caller->numbers[i];
+    struct revisions *revisions = &worker->run->records->revisions[number];
 
-    choice_end_put(&worker->choice, number, result->status == 0);
-    if (result->status == 0)
-        worker->run->records->revisions[number].acknowledged = caller->revisions[i];
+    /* A call with a later put of the record may have ended first. */
+    if (result->status != 0)
+        choice_note_failed_put(&worker->choice, number);
+    else if (caller->revisions[i] > revisions->acknowledged)
+        revisions->acknowledged = caller->revisions[i];
     return result->status;
 }
 
