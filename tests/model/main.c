@@ -43,6 +43,7 @@ static const struct model *const models[] = {&model_commits,
                                              &model_rollback,
                                              &model_snapshots,
                                              &model_disk_order,
+                                             &model_runs,
                                              &model_restarts,
                                              &model_relay};
 

@@ -13,6 +13,7 @@ extern const struct model model_mapchange;
 extern const struct model model_authority;
 extern const struct model model_ballots;
 extern const struct model model_ballots_large;
+extern const struct model model_runs;
 extern const struct model model_disk_order;
 extern const struct model model_attested_rewrite;
 extern const struct model model_erasure;
