@@ -280,7 +280,9 @@ static uint32_t send_entries(struct client *client, struct session *session,
         prefetch_later_key_op(client, replica_op->key_op);
 
         uint32_t size = send_entry_size(replica_op);
-        uint32_t label_bytes = label_size(&replica_op->key_op->call->label);
+        uint32_t label_bytes = replica_op_label_bytes(replica_op);
+        if (frame->count + replica_op_superseded(replica_op) >= max)
+            break;
 
         /* Attestation applies to a whole frame, so all of its entries must agree on it. */
         if (!request_frame_fits(frame, used + size, label_bytes, capacity) ||
@@ -337,18 +339,43 @@ static bool send_defer_writes(struct client *client, const struct session *sessi
     return true;
 }
 
-/* Writes the labels of a frame's replica ops to `to`. One is enough if all belong to one call. */
+/* Returns true if all entries of a frame that has just been packed belong to one call. */
+static bool send_frame_has_one_call(const struct request_frame *frame)
+{
+    const struct kv_call *call = frame->replica_ops[frame->count - 1]->key_op->call;
+    for (uint32_t i = 0; i < frame->count; i++) {
+        const struct replica_op *replica_op = frame->replica_ops[i];
+        if (replica_op == NULL) /* the entry of a superseded put */
+            continue;
+        if (replica_op->key_op->call != call)
+            return false;
+        if (replica_op_superseded(replica_op) > 0 && replica_op->key_op->run->spans_calls &&
+            !KHO_MUTATION(run_has_one_label))
+            return false;
+    }
+    return true;
+}
+
+/* Writes the labels of a frame's entries to `to`. One is enough if all belong to one call. */
 static void send_frame_labels(const struct request_frame *frame, struct wire_header *header,
                               uint8_t *to)
 {
+    if (send_frame_has_one_call(frame)) {
+        header->labels = 1;
+        send_label(header, 0, &frame->replica_ops[frame->count - 1]->key_op->call->label, NULL, to);
+        return;
+    }
+
     const struct label *previous = NULL;
-    uint32_t same = 1;
-    while (same < frame->count &&
-           frame->replica_ops[same]->key_op->call == frame->replica_ops[0]->key_op->call)
-        same++;
-    header->labels = same == frame->count ? 1 : header->count;
-    for (uint32_t i = 0; i < header->labels; i++) {
-        const struct label *label = &frame->replica_ops[i]->key_op->call->label;
+    header->labels = header->count;
+    for (uint32_t i = 0, own = 0; i < frame->count; i++) {
+        /* The entry is that of the replica op at `own`, or of a put which that supersedes. */
+        while (own < i || frame->replica_ops[own] == NULL)
+            own++;
+        const struct key_op *key_op = frame->replica_ops[own]->key_op;
+        const struct label *label = own == i
+                                        ? &key_op->call->label
+                                        : &key_op->run->puts[key_op->run->count - (own - i)].label;
         send_label(header, i, label, previous, to);
         previous = label;
     }
@@ -376,8 +403,7 @@ static int send_key_op_frame(struct client *client, struct session *session,
     const struct replica_op *first =
         KHO_CONTAINER_OF(session->waiting[kind].next, struct replica_op, link);
     uint32_t capacity = send_free_bytes(block);
-    if (capacity <
-        KHO_FRAME_HEADER + send_entry_size(first) + label_size(&first->key_op->call->label))
+    if (capacity < KHO_FRAME_HEADER + send_entry_size(first) + replica_op_label_bytes(first))
         return 0;
     capacity -= KHO_FRAME_HEADER;
 
@@ -388,8 +414,11 @@ static int send_key_op_frame(struct client *client, struct session *session,
     if (blocks_ready && WIRE_BLOCK_HEADER + next->stored_len + next->label_bytes > capacity)
         return 0;
 
-    /* No entry is smaller than a probe, which bounds the array of replica ops. */
-    if (!blocks_ready)
+    /* No op's entry is smaller than a probe, which bounds the array of replica ops. A run has
+     * further entries. If it does not fit into one frame's array, it begins the next. */
+    if (replica_op_superseded(first) > 0)
+        max = KHO_FRAME_ENTRIES_MAX;
+    else if (!blocks_ready)
         max = (uint32_t)kho_min(max, capacity / WIRE_PROBE_REQUEST);
 
     struct request_frame *frame = (struct request_frame *)client_allocate(

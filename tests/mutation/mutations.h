@@ -159,6 +159,16 @@
     X(token_gets_new_version, "a write that is retried with a token gets a new version")           \
     X(restart_gets_new_version, "a write that restarts in a new epoch gets a new version")         \
     X(deadline_missed, "a call ends a second after its deadline")                                  \
+    X(run_ignores_condition, "a put with a condition joins a run")                                 \
+    X(run_below_version, "a run's versions reach below the record that it replaces")               \
+    X(run_spans_milliseconds, "a run's versions reach back into an earlier millisecond")           \
+    X(run_leaver_has_no_doubt, "a put that leaves a proposed run is reported as not applied")      \
+    X(run_heir_has_no_doubt, "a put that takes a proposed run over asks for no verdict")           \
+    X(run_token_has_version, "a superseded put's token has its version instead of the ballot")     \
+    X(run_forgets_put_in_doubt, "a proposal omits a put that has left its run in doubt")           \
+    X(run_has_one_label, "the puts of a run are logged with the label of the last one")            \
+    X(run_passes_flush, "a flush does not wait for the record that supersedes its put")            \
+    X(runs_grow_unbounded, "the runs of an overloaded key grow until they miss their deadlines")   \
     X(order_swapped, "one client sends two puts of the same key concurrently")                     \
     X(read_chosen, "a get returns the highest version that it hears")                              \
     X(write_back_chosen, "a get writes back a version that is not chosen")                         \

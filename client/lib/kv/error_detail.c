@@ -10,6 +10,7 @@
 #include "client/lib/kv/error_detail.h"
 
 #include "client/lib/kv/state/proposer.h"
+#include "client/lib/kv/state/run.h"
 #include "client/lib/rpc/cause.h"
 
 #define DETAIL_BUCKETS_MAX 1024u
@@ -200,6 +201,11 @@ const char *key_op_detail(struct client *client, const struct key_op *key_op, in
     if (waited && own_limit(client, &limit))
         culprits.limit = &limit;
 
+    /* A superseded put has waited for whatever the last put of its run waits for. */
+    struct kv_call *call = key_op->call;
+    if (key_op->superseded)
+        key_op = key_op->run->last;
+
     /* A queued key op has asked no replica yet, so no node is to blame for its timeout. */
     if (key_op->state == KEY_OP_QUEUED && culprits.limit == NULL)
         return waited ? detail_queued(client, key_op) : NULL;
@@ -215,5 +221,5 @@ const char *key_op_detail(struct client *client, const struct key_op *key_op, in
 
     if (culprits.count == 0 && culprits.limit == NULL)
         return NULL;
-    return detail_intern(client, key_op->call, &culprits);
+    return detail_intern(client, call, &culprits);
 }

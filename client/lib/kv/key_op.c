@@ -8,6 +8,9 @@
  * it loses the ballot, it backs off and starts again. It reads if the promises do not prove its
  * condition, or if it needs the verdict on a proposal that may have been stored.
  *
+ * A put whose turn comes together with later puts of its key stays queued. The last put of such a
+ * run proposes and ends them all (run.h).
+ *
  * A read ends after one round trip if a quorum agrees. If the replicas keep disagreeing, it
  * rewrites the highest record, and passes through the same states as a write to do so.
  *
@@ -51,6 +54,7 @@ static void transition_to_reading(struct client *client, struct key_op *key_op, 
 static void on_chosen(struct client *client, struct key_op *key_op, struct kho_now now);
 static void end_applied(struct client *client, struct key_op *key_op, struct kho_now now);
 static void end_needless(struct client *client, struct key_op *key_op);
+static void end_superseded(struct client *client, const struct key_op *last, int status);
 static void end_changed(struct client *client, struct key_op *key_op, struct version current);
 static void end_read(struct client *client, struct key_op *key_op, int status);
 static void key_op_fail(struct client *client, struct key_op *key_op, struct kho_now now);
@@ -130,6 +134,8 @@ void key_op_dequeue(struct key_op *key_op)
 {
     KHO_ASSERT(key_op->state == KEY_OP_QUEUED);
     queue_remove(&key_op->link);
+    if (key_op->superseded)
+        run_leave(key_op);
     key_op->held = key_op->skipped = key_op->paused = false;
 }
 
@@ -355,21 +361,49 @@ static void advance_proposing(struct client *client, struct key_op *key_op, stru
         on_chosen(client, key_op, now);
 }
 
+/* Makes the caller's write part of the proposal under its ballot, with a version that is `distance`
+ * below that. Returns false if the write has ended instead, because it must not be proposed. */
+static bool join_proposal(struct client *client, struct key_op *write, uint32_t distance)
+{
+    write->run_distance = (uint8_t)distance;
+    if (client->may_propose != NULL && !doubt_announce_proposal(client, write)) {
+        key_op_abort(client, write, KHO_ECANCELED);
+        return false;
+    }
+
+    doubt_note_proposal(client, write);
+    writer_make_proposal(write);
+    write->record.version = ballot_of(write)->version;
+    return true;
+}
+
+/* The superseded puts get the ballot of the last one, so that they share its verdict (R8.12). */
+static void propose_run(struct client *client, struct run *run)
+{
+    uint32_t distance = 1;
+    for (uint32_t i = run->count; i-- > 0;) {
+        struct key_op *put = run->puts[i].key_op;
+        if (put == NULL)
+            continue;
+        ballot_of(put)->version = ballot_of(run->last)->version;
+        if (KHO_MUTATION(run_token_has_version))
+            ballot_of(put)->version.counter -= distance;
+        distance += join_proposal(client, put, distance);
+    }
+    run_drop_ended(run);
+}
+
 static void transition_to_proposing(struct client *client, struct key_op *key_op,
                                     struct kho_now now)
 {
-    if (client->may_propose != NULL && !doubt_announce_proposal(client, key_op)) {
-        key_op_abort(client, key_op, KHO_ECANCELED);
+    if (ballot_of(key_op)->kind == BALLOT_REWRITE)
+        client->observed.cas_rewrites++;
+    else if (!join_proposal(client, key_op, 0))
         return;
-    }
+    else if (key_op->run != NULL)
+        propose_run(client, key_op->run);
 
     transition(client, key_op, KEY_OP_PROPOSING);
-    if (ballot_of(key_op)->kind == BALLOT_WRITE) {
-        doubt_note_proposal(client, key_op);
-        writer_make_proposal(key_op);
-    } else {
-        client->observed.cas_rewrites++;
-    }
     ballot_propose(client, key_op, now);
     advance_proposing(client, key_op, now);
 }
@@ -576,6 +610,7 @@ static void on_chosen(struct client *client, struct key_op *key_op, struct kho_n
     /* A write that needs no verdict may be repeated while in doubt (doubt.c). If its condition is
      * false, though, its own earlier proposal may be the cause, so the outcome is unknown. */
     if (verdict == KHO_IN_DOUBT && (key_op_needs_verdict(key_op) || !holds)) {
+        end_superseded(client, key_op, KHO_EUNDECIDABLE);
         key_op_abort(client, key_op, KHO_EUNDECIDABLE);
     } else if (verdict == KHO_NOT_APPLIED && has_token) { /* a token only asks for the verdict */
         key_op_abort(client, key_op, KHO_ENOTAPPLIED);
@@ -623,14 +658,32 @@ static void transition_to_awaiting_catch_up(struct client *client, struct key_op
                         now.mono_ns + proposer_patience_ns(proposer_of(key_op)));
 }
 
+/* Ends the puts that a write supersedes, whose proposal is applied if `status` is 0. */
+static void end_superseded(struct client *client, const struct key_op *last, int status)
+{
+    for (uint32_t i = 0; i < run_superseded(last); i++) {
+        struct key_op *put = last->run->puts[i].key_op;
+        if (put == NULL)
+            continue;
+        if (status != 0) {
+            key_op_abort(client, put, status);
+        } else {
+            result_set_applied(put);
+            transition_to_ended(client, put);
+        }
+    }
+}
+
 /* The key op holds a chosen record, its own or a later one, which the replicas in `acks` have. */
 static void end_applied(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     KHO_ASSERT(kv_call_stores(key_op->call));
     KHO_ASSERT(key_op->state == KEY_OP_PROPOSING || key_op_in_doubt(key_op));
+    end_superseded(client, key_op, 0);
     result_set_applied(key_op);
     write_window_grow(key_op_write_window(client, key_op));
     congestion_note_success(client, key_op, now);
+    congestion_limit_runs(client, key_op, now);
 
     /* The caller gets its result now. The key op lives on if it can still reach a lagging replica.
      * Otherwise a write that some replica lacks is counted as left to repair. */
@@ -691,6 +744,8 @@ void key_op_abort(struct client *client, struct key_op *key_op, int status)
     if (key_op_is_running(key_op) && key_op->state != KEY_OP_WITHDRAWN) {
         doubt_note_ballot_end(key_op);
         writer_restore_record(key_op);
+    } else if (key_op->superseded) {
+        doubt_note_leaving_run(key_op);
     }
 
     result_set_not_applied(client, key_op, status);

@@ -89,6 +89,8 @@ void kv_call_free(struct client *client, struct kv_call *call)
     for (uint32_t i = 0; call->state != KV_CALL_UNRESOLVED && i < call->count; i++) {
         write_block_leave(client, &call->key_ops[i]);
         arena_release(client, &call->key_ops[i].own_values);
+        if (call->key_ops[i].run != NULL && !call->key_ops[i].superseded)
+            client_release(client, call->key_ops[i].run);
     }
 
     arena_release(client, &call->arena);
@@ -141,7 +143,7 @@ void kv_call_wake_by(struct client *client, struct kv_call *call, uint64_t due_n
  * 1 KiB per record of a batch. The result is constant once the call has ended. */
 static uint64_t kv_call_overhead_bytes(const struct kv_call *call)
 {
-    return call->block_bytes + call->proposers.bytes - call->bytes;
+    return call->block_bytes + call->proposers.bytes + call->run_bytes - call->bytes;
 }
 
 void kv_call_key_op_ended(struct client *client, struct kv_call *call, bool retained)

@@ -3,6 +3,7 @@
 
 #include "client/lib/kv/error_detail.h"
 #include "client/lib/kv/state/proposer.h"
+#include "client/lib/kv/state/run.h"
 #include "client/lib/rpc/cause.h"
 
 #include <internal/base/object_summary.h>
@@ -30,7 +31,8 @@ void result_set_applied(struct key_op *key_op)
     const bool is_placeholder = record_is_tombstone(own) && !writer->own_saved &&
                                 record_origin(own).counter == PLACEHOLDER_COUNTER &&
                                 !key_op->call->in_objects && !key_op->call->is_erasure;
-    result_set_version(key_op, is_placeholder ? own->version : record_origin(own));
+    result_set_version(key_op,
+                       is_placeholder ? own->version : run_version(key_op, record_origin(own)));
 }
 
 void result_set_not_applied(struct client *client, struct key_op *key_op, int status)

@@ -5,6 +5,7 @@
 #ifndef KHO_TESTS_LIB_CLIENT_FAKE_NODE_H
 #define KHO_TESTS_LIB_CLIENT_FAKE_NODE_H
 
+#include <internal/proto/superseded.h>
 #include <internal/proto/value_codec.h>
 
 #include <lz4.h>
@@ -395,12 +396,18 @@ static void fake_write(struct fake_cluster *cluster, struct fake_conn *conn,
         } else {
             node->writes++;
         }
+        uint32_t superseded = copy ? 0 : superseded_count(body, len);
+        body += (size_t)superseded * SUPERSEDED_SIZE;
+        len -= (size_t)superseded * SUPERSEDED_SIZE;
         int used = record_decode(body, len, &record);
-        assert_true(used > 0);
+        assert_true(used > 0 && i + superseded < header->count);
+        assert_true(superseded == 0 || superseded_fit(&record, superseded));
         body += used;
         len -= (size_t)used;
         values += record.raw_len;
         int status = node->ignore ? 0 : fake_store(node, &record, copy);
+        for (; superseded > 0; superseded--)
+            kho_store32(responses + (size_t)i++ * WIRE_STATUS_RESPONSE, (uint32_t)status);
         kho_store32(responses + (size_t)i * WIRE_STATUS_RESPONSE, (uint32_t)status);
     }
     assert_int_equal(len, 0);

@@ -4,13 +4,14 @@
 
 enum { KEY_CAPACITY = 50, SETTLING_S = 5, MEASURED_S = 15 };
 
+/* Each put gets a ballot of its own, as conditional writes and deletes do. */
 static struct trial *begin_one_key(enum bottleneck bottleneck, uint32_t clients,
                                    uint32_t deadline_ms, uint32_t cancel_ms)
 {
     const struct trial_options options = {bottleneck,  LOAD_PUT,     clients,
                                           deadline_ms, KEY_CAPACITY, 1};
-    struct trial *t =
-        trial_create_shaped(&options, (struct trial_shape){.keys = 1, .cancel_ms = cancel_ms});
+    struct trial *t = trial_create_shaped(
+        &options, (struct trial_shape){.keys = 1, .cancel_ms = cancel_ms, .flushes = true});
     if (t->sim.failed)
         fail_msg("%s", t->sim.failure);
     return t;
@@ -89,6 +90,27 @@ static void test_on_a_slow_cpu(void **state)
     end(t);
 }
 
+/* Plain puts form runs (R8.12), so a surge gets more through than one ballot per put would allow.
+ */
+static void test_runs_exceed_the_capacity(void **state)
+{
+    (void)state;
+    for (enum bottleneck bottleneck = 0; bottleneck <= BOTTLENECK_CPU; bottleneck++) {
+        for (uint32_t clients = 1; clients <= 4; clients += 3) {
+            const struct trial_options options = {bottleneck, LOAD_PUT,     clients,
+                                                  SHORT_MS,   KEY_CAPACITY, 1};
+            struct trial *t = trial_create_shaped(&options, (struct trial_shape){.keys = 1});
+            trial_offer(t, 500, SETTLING_S);
+            assert_in_range(trial_offer(t, 500, SETTLING_S), 120, 550);
+
+            /* On this CPU, the normal load is already too much for several writers of one key. */
+            if (bottleneck != BOTTLENECK_CPU || clients == 1)
+                assert_in_range(trial_recover(t, RECOVERY_S + 1), 0, RECOVERY_S);
+            end(t);
+        }
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -97,6 +119,7 @@ int main(void)
         cmocka_unit_test(test_on_a_slow_disk),
         cmocka_unit_test(test_callers_cancel),
         cmocka_unit_test(test_on_a_slow_cpu),
+        cmocka_unit_test(test_runs_exceed_the_capacity),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

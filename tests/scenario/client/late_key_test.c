@@ -65,7 +65,7 @@ static void test_skipped_write_ends_soon(void **state)
 
     story_submit(s, &impatient, CLIENT_PUT, "k", "impatient", PATIENT_MS);
     story_submit(s, &patient, CLIENT_PUT, "k", "patient", PATIENT_MS);
-    story_submit(s, &last, CLIENT_PUT, "k", "last", PATIENT_MS);
+    story_submit(s, &last, CLIENT_DEL, "k", NULL, PATIENT_MS); /* a put would supersede it */
     story_run_ms(s, 200);
     story_cancel(s, &impatient);
     assert_int_equal(story_outcome(s, &impatient).status, KHO_ECANCELED);
@@ -77,7 +77,7 @@ static void test_skipped_write_ends_soon(void **state)
     assert_int_equal(skipped.outcome, KHO_NOT_APPLIED);
     assert_non_null(strstr(skipped.detail, "skipped"));
     assert_int_equal(story_outcome(s, &last).status, 0);
-    story_expect(s, "k", "last");
+    story_expect(s, "k", NULL);
     story_end(s);
 }
 

@@ -1,4 +1,5 @@
 /* audited_requests_test.c: a node logs every access, and serves none that it cannot log (R13). */
+#include "client/lib/kv/state/types.h"
 #include "node/audit/audit_log.h"
 #include "tests/scenario/security/access_rig.h"
 #include "tests/sim/disk/damage.h"
@@ -6,6 +7,7 @@
 #include <internal/proto/audit.h>
 #include <internal/proto/erasure.h>
 #include <internal/proto/map_signature.h>
+#include <internal/proto/superseded.h>
 
 enum { LIMIT = 1 << 20, FLOOD_KEYS = 250 };
 
@@ -418,6 +420,92 @@ static void batched_calls_keep_their_actors(void **state)
     scene_end(t);
 }
 
+/* Each put of a run is logged with its version and its actor. That includes one which is cancelled
+ * while the proposal has yet to reach the node, because it is applied all the same (R8.12). */
+static void the_puts_of_a_run_are_logged(void **state)
+{
+    enum { CALLS = 5, CANCELLED = 2 };
+    static const char *const actors[CALLS] = {"An", "Bình", "Chi", "Dũng", "Giang"};
+    const struct kho_item item = {.key = "bob/id", .key_len = 6, .value = "v", .value_len = 1};
+    struct call_result calls[CALLS] = {0};
+    struct scene *t = scene_begin();
+    struct story *s = t->s;
+    (void)state;
+
+    for (unsigned i = 0; i < CALLS; i++) {
+        s->client->actor = actors[i];
+        assert_int_equal(submit_records(&calls[i], s->client, CLIENT_PUT, "records", &item, 1, 0),
+                         0);
+    }
+    const struct key_op *last =
+        KHO_CONTAINER_OF(s->client->client->calls.prev, struct kv_call, call.link)->key_ops;
+    while (last->state != KEY_OP_PROPOSING)
+        cluster_run(s->cluster, 5 * SIM_US);
+
+    /* The first proposal is lost with its connections, so the client sends it again. */
+    for (unsigned node = 0; node < 3; node++) {
+        vnet_block(s->cluster->net, 0, node, true, true);
+        vnet_break_node(s->cluster->net, node);
+    }
+    story_cancel(s, &calls[CANCELLED]);
+    vnet_heal(s->cluster->net);
+    story_run_ms(s, 2000);
+
+    for (unsigned i = 0; i < CALLS; i++) {
+        const struct kho_result *result = &calls[i].results[0];
+        assert_int_equal(result->outcome, i == CANCELLED ? KHO_IN_DOUBT : KHO_APPLIED);
+        assert_true(LOGGED(t, PUT, .key = "bob/id", .actor = actors[i], .outcome = AUDIT_OK,
+                           .counter = result->version.counter) > 0);
+        call_result_fini(&calls[i]);
+    }
+    scene_end(t);
+}
+
+/* Returns a WRITE in which the record supersedes `count` puts. */
+static struct message run_of(struct record record, uint32_t count)
+{
+    struct message m = {.type = WIRE_WRITE};
+    for (uint32_t i = 0; i < count; i++)
+        add_entry(&m, SUPERSEDED_SIZE);
+    add_record(&m, record);
+    return m;
+}
+
+/* A superseded put fares like its record. A frame whose run cannot exist has no effect at all. */
+static void only_valid_runs_are_logged(void **state)
+{
+    struct scene *t = scene_begin();
+    struct record put = make_record(t->s, EVENTS, "k", "v"), early = put;
+    struct record deletion = make_record(t->s, EVENTS, "k", NULL);
+    put.version.counter = deletion.version.counter += 1000;
+    early.version.counter += 2;
+    (void)state;
+
+    struct message m = run_of(put, 2);
+    struct reply reply = ask(&t->other, &m);
+    for (uint32_t i = 0; i < 3; i++)
+        assert_int_equal(status_of(reply, i), KHO_EDENIED);
+    assert_int_equal(LOGGED(t, PUT, .collection = EVENTS, .key = "k", .outcome = AUDIT_DENIED,
+                            .by_fingerprint = true),
+                     3);
+
+    struct message malformed[] = {run_of(deletion, 1), run_of(early, 2),
+                                  run_of(put, SUPERSEDED_MAX + 1), run_of(put, 1), run_of(put, 0)};
+    malformed[3].count--;
+    add_entry(&malformed[4], SUPERSEDED_SIZE);
+    for (size_t i = 0; i < KHO_COUNT_OF(malformed); i++) {
+        assert_int_equal(ask(&t->tax, &malformed[i]).header.status, KHO_EMALFORMED);
+        raw_close(&t->tax);
+        open_as(t->s, &t->tax, &t->tax_certificate);
+    }
+
+    m = run_of(put, SUPERSEDED_MAX);
+    assert_int_equal(status_of(ask(&t->tax, &m), 0), 0);
+    assert_int_equal(LOGGED(t, PUT, .collection = EVENTS, .key = "k", .name = "tax"),
+                     SUPERSEDED_MAX + 1);
+    scene_end(t);
+}
+
 /* A listing is logged as the range that it has covered, and not as all that it has asked for. */
 static void listings_are_logged(void **state)
 {
@@ -783,6 +871,8 @@ int main(void)
         cmocka_unit_test(only_a_stated_purpose_is_logged),
         cmocka_unit_test(a_purpose_is_logged_as_soon_as_its_grant_arrives),
         cmocka_unit_test(batched_calls_keep_their_actors),
+        cmocka_unit_test(the_puts_of_a_run_are_logged),
+        cmocka_unit_test(only_valid_runs_are_logged),
         cmocka_unit_test(listings_are_logged),
         cmocka_unit_test(a_cursor_does_not_reveal_the_next_key),
         cmocka_unit_test(an_admin_is_audited),

@@ -171,6 +171,7 @@ struct injector {
     X(keys_removed, "old master keys removed")                                                     \
     X(audit_blocks, "audit blocks verified")                                                       \
     X(audited, "responses found in audit logs")                                                    \
+    X(superseded, "superseded puts that a replica has answered")                                   \
     X(audit_refusals, "responses with KHO_EAUDIT")                                                 \
     X(audit_lost, "responses excused by a declared gap")                                           \
     X(audit_dropped, "responses in dropped or damaged audit blocks")                               \

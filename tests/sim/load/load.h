@@ -32,6 +32,7 @@ struct load_options {
     uint32_t value_len; /* of writes */
     uint32_t keys;      /* unless this is 0, the puts overwrite that many keys in turn */
     uint32_t first_key; /* is added to the keys of puts, to keep them apart from another load's */
+    bool flushes;       /* a flush follows each call, so that the puts of a key form no runs */
     /* Unless this is 0, an arrival is dropped if that many calls are in flight, as in a service
      * with a fixed number of threads. */
     uint32_t calls_max;

@@ -135,7 +135,8 @@ struct trial *trial_create_shaped(const struct trial_options *options, struct tr
         .deadline_ms = options->deadline_ms,
         .cancel_ms = shape.cancel_ms,
         .value_len = (uint32_t)kho_min(shape.value_len, LARGE_VALUE_LEN),
-        .keys = shape.keys};
+        .keys = shape.keys,
+        .flushes = shape.flushes};
     load_init(&trial->load, cluster, &load_options);
     if (options->bottleneck == BOTTLENECK_LIMIT)
         trial_set_limit(trial, UINT32_MAX);

@@ -28,6 +28,7 @@ struct trial_options {
  * key, and the value's length suits the bottleneck. See struct load_options for the members. */
 struct trial_shape {
     uint32_t batch, value_len, keys, cancel_ms;
+    bool flushes;
 };
 
 struct trial {

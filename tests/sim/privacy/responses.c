@@ -7,6 +7,7 @@
 
 #include <internal/proto/attestation.h>
 #include <internal/proto/erasure.h>
+#include <internal/proto/superseded.h>
 #include <lz4.h>
 
 #include "tests/sim/check/access_check.h"
@@ -267,11 +268,22 @@ static void writes_report(const struct exchange *x)
         at += (x->request_flags & KHO_FRAME_COPY) != 0 ? WIRE_PURGE_GENERATION : 0;
         if ((x->request_flags & KHO_FRAME_ATTESTED) != 0 && at + 4 <= x->request_len)
             at += 4 + (size_t)kho_load32(x->request + at) * ATTESTATION_SIZE;
-        if (at > x->request_len ||
-            record_decode_header(x->request + at, x->request_len - at, &r) < 0)
+        if (at > x->request_len)
             return;
-        write_report(x, &r, i, NULL);
+        uint32_t superseded =
+            x->request_flags == 0 ? superseded_count(x->request + at, x->request_len - at) : 0;
+        at += (size_t)superseded * SUPERSEDED_SIZE;
+        if (record_decode_header(x->request + at, x->request_len - at, &r) < 0)
+            return;
         at += record_size(&r);
+
+        /* Each put that the record supersedes needs an audit entry too, with its own version. */
+        x->responses->w->checked.superseded += superseded;
+        for (struct record put = r; superseded > 0; superseded--) {
+            put.version.counter = r.version.counter - superseded;
+            write_report(x, &put, i++, NULL);
+        }
+        write_report(x, &r, i, NULL);
     }
 }
 

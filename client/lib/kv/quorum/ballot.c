@@ -382,6 +382,14 @@ static bool ballot_awaits_more(const struct client *client, struct key_op *key_o
     return ballot_summarise(client, key_op, now).awaited != 0;
 }
 
+/* Returns the lowest version that the ballot would apply, which is its own unless it has a run. */
+static struct version ballot_lowest(const struct key_op *key_op)
+{
+    struct version lowest = ballot_of(key_op)->version;
+    lowest.counter -= KHO_MUTATION(run_below_version) ? 0 : ballot_superseded(key_op);
+    return lowest;
+}
+
 /* Returns true if a replica that has refused the ballot has a version which an unconfirmed replica
  * may have lost, and which the proposal would wrongly replace or fail to replace (R16.8). */
 static bool ballot_misses_version(const struct key_op *key_op)
@@ -393,7 +401,7 @@ static bool ballot_misses_version(const struct key_op *key_op)
     if (ballot->kind == BALLOT_REWRITE)
         return !ballot->passes_over;
     return key_op_requirement(key_op).kind != KHO_ALWAYS ||
-           version_compare(ballot->unpromised, ballot->version) >= 0;
+           version_compare(ballot->unpromised, ballot_lowest(key_op)) >= 0;
 }
 
 /* Returns true if the promises of a quorum do not suffice until another replica has responded. */
@@ -447,6 +455,9 @@ enum ballot_outcome ballot_check_promises(struct client *client, struct key_op *
         /* The ballot dates the record, so one that has aged during the wait is drawn again. */
         if (draw_is_outdated(client, key_op, now) || ballot_misses_version(key_op))
             return ballot_lose(client, key_op, now);
+        /* The versions of a run must fit between the record that it replaces and its ballot. */
+        if (version_compare(ballot->highest, ballot_lowest(key_op)) >= 0)
+            return ballot_lose(client, key_op, now);
         if (ballot->kind == BALLOT_WRITE || version_compare(ballot->highest, ballot->bound) == 0)
             return BALLOT_SUCCEEDED;
         /* A rewrite needs a promise that reports the version to rewrite, and none has yet. */
@@ -473,7 +484,8 @@ void ballot_propose(struct client *client, struct key_op *key_op, struct kho_now
     KHO_ASSERT((ballot->votes & ~ballot->promised) == 0);
     KHO_ASSERT(ballot_has_promises(key_op) || ballot_is_unprepared(ballot)); /* R8.4, R8.10 */
     write_block_leave(client, key_op);
-    key_op->standalone = key_op->attested; /* a write block has no room for attestations */
+    /* A write block has nothing but records. */
+    key_op->standalone = key_op->attested || ballot_superseded(key_op) > 0;
     client->writes_due |= key_op->call->has_backed_off;
     key_op->record.version = ballot->version;
     key_op->acks = 0;

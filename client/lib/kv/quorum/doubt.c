@@ -15,6 +15,7 @@
  */
 #include "client/lib/kv/quorum/doubt.h"
 
+#include "client/lib/kv/state/run.h"
 #include "client/lib/kv/state/token.h"
 
 /* --- Falling into doubt ----------------------------------------------------------------------- */
@@ -50,8 +51,9 @@ bool doubt_announce_proposal(const struct client *client, const struct key_op *k
     proposed.ballot_scope = doubt_scope(client, key_op);
 
     struct key_condition condition = key_op_condition(key_op);
-    struct version origin =
-        condition.kind == KHO_IF_NEWER ? condition.version : proposed.record.version;
+    struct version origin = condition.kind == KHO_IF_NEWER
+                                ? condition.version
+                                : run_version(key_op, proposed.record.version);
     struct kho_result doubt = {.version = {origin.counter, origin.writer},
                                .key = proposed.record.key,
                                .key_len = proposed.record.key_len};
@@ -114,6 +116,15 @@ void doubt_note_ballot_end(struct key_op *key_op)
             key_op->doubt = DOUBT_SENT;
 }
 
+void doubt_note_leaving_run(struct key_op *put)
+{
+    /* Even a proposal that is still unsent will name the put. */
+    const struct key_op *last = put->run->last;
+    bool is_proposed = last->state == KEY_OP_PROPOSING && ballot_of(last)->kind == BALLOT_WRITE;
+    if ((is_proposed || key_op_in_doubt(last)) && !KHO_MUTATION(run_leaver_has_no_doubt))
+        put->doubt = DOUBT_SENT;
+}
+
 /* --- The verdict ------------------------------------------------------------------------------ */
 
 void doubt_begin_read(struct key_op *key_op)
@@ -158,7 +169,7 @@ enum kho_outcome doubt_verdict(const struct client *client, const struct key_op 
 
 void doubt_report(struct client *client, const struct key_op *key_op, struct kho_result *result)
 {
-    struct version origin = record_origin(&key_op->record);
+    struct version origin = run_version(key_op, record_origin(&key_op->record));
     KHO_ASSERT(key_op_in_doubt(key_op) && result->status != 0);
     /* KHO_EINDOUBT invites a retry with the token, which cannot help after these two errors. */
     if (result->status != KHO_ECONFLICT && result->status != KHO_EUNDECIDABLE)

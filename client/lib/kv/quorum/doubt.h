@@ -15,6 +15,8 @@ void doubt_note_unanswered(struct replica_op *replica_op, int status);
 /* Notes that a running key op gives up its ballot, if it has one. That puts a write in doubt,
  * unless every request that has carried its proposal was definitely refused. */
 void doubt_note_ballot_end(struct key_op *key_op);
+/* Notes that a superseded put gives up. It is in doubt if its run's proposal may be stored. */
+void doubt_note_leaving_run(struct key_op *put);
 /* Makes the read of a write that needs a verdict find a version that is at least the ballot of its
  * proposal. */
 void doubt_begin_read(struct key_op *key_op);

@@ -147,6 +147,20 @@ static uint64_t draw_floor(const struct client *client, const struct key_op *key
     return kho_max(floor, kho_min(floor + version_counter_at(ballot->ahead_ms), limit));
 }
 
+/* Raises `floor` so that the superseded puts of a run fit between it and a ballot at `wall_ms`.
+ * They get the ballot's millisecond, so that no fence and no period of time divides the run
+ * (R8.12). */
+static uint64_t draw_run_floor(const struct key_op *key_op, uint64_t floor, uint64_t wall_ms)
+{
+    uint32_t superseded = ballot_superseded(key_op);
+    if (superseded == 0)
+        return floor;
+    if (!KHO_MUTATION(run_spans_milliseconds))
+        floor = kho_max(floor, version_counter_at(kho_max(wall_ms, (floor + superseded + 1) >>
+                                                                       KHO_COUNTER_TIME_BITS)));
+    return floor + superseded;
+}
+
 /* Draws a ballot that differs from this client's others. Several of its key ops may work on one
  * key, so a ballot from the clock carries a serial number in its low bits and in its writer id. A
  * ballot that must be raised above `floor` gets a random writer id instead. */
@@ -200,8 +214,9 @@ void draw_ballot(struct client *client, struct key_op *key_op, uint64_t wall_ms,
     uint64_t lead_ms = kho_min(congestion_lead_ns(client, key_op, now) / MS_NS, DRAW_AHEAD_MAX_MS);
     time_ms += kho_max(ballot->ahead_ms, lead_ms);
     const uint64_t born_ms = draw_born_ms(key_op);
-    ballot->version = born_ms != 0 ? draw_aged(client, floor, time_ms, born_ms)
-                                   : draw_unique(client, floor, time_ms);
+    ballot->version = born_ms != 0
+                          ? draw_aged(client, floor, time_ms, born_ms)
+                          : draw_unique(client, draw_run_floor(key_op, floor, time_ms), time_ms);
     ballot->version.writer =
         ballot->version.writer << 1 | (ballot->kind == BALLOT_REWRITE ? BALLOT_WRITER_REWRITE : 0);
 
@@ -277,7 +292,7 @@ bool draw_note_too_far(struct client *client, struct key_op *key_op, uint64_t wa
         forced = kho_max(forced, condition.version.counter);
     if (draw_born_ms(key_op) != 0) /* an aged ballot lies anywhere in the next millisecond */
         forced = (forced | AGED_CODE_MAX) + AGED_CODE_MAX;
-    if (counter > forced + 1)
+    if (counter > draw_run_floor(key_op, forced, 0) + 1)
         return ballot->losses < DRAW_CLOCK_RETRIES;
 
     /* Only an admin may insist (R11.7). The flag makes the next ballot forget the counter that has

@@ -4,6 +4,8 @@
  * every step. Nothing here allocates or can fail. */
 #include "client/lib/kv/replica/congestion.h"
 
+#include <internal/proto/superseded.h>
+
 #include "client/lib/kv/state/proposer.h"
 
 /* --- Attempts --------------------------------------------------------------------------------- */
@@ -333,6 +335,17 @@ void congestion_note_success(struct client *client, const struct key_op *key_op,
     }
 }
 
+void congestion_limit_runs(const struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    if (queue_empty(&key_op->waiters) || KHO_MUTATION(runs_grow_unbounded))
+        return;
+
+    uint64_t took_ns = now.mono_ns - attempt_started_ns(key_op) + 1;
+    uint64_t allowed_ns = timeout_ns(client, key_op, now) / WAIT_LONG_DIVISOR;
+    uint64_t puts = (run_superseded(key_op) + 1) * allowed_ns / took_ns;
+    key_op->run_puts_max = (uint16_t)kho_min(kho_max(puts, 1), SUPERSEDED_MAX + 1);
+}
+
 /* A write on condition of a version follows a get, whose work is wasted if the write times out. If
  * gets are short of room too, they have probably taken that of the writes, and must give way. */
 static void note_wasted_get(struct client *client, const struct key_op *key_op, struct kho_now now)
@@ -386,6 +399,8 @@ void congestion_note_failure(struct client *client, struct kv_call *call, bool c
         if (key_op_condition(key_op).kind == KHO_IF_VERSION &&
             !KHO_MUTATION(gets_crowd_out_updates))
             note_wasted_get(client, key_op, now);
+        if (key_op->state == KEY_OP_PROPOSING && key_op->run != NULL)
+            congestion_limit_runs(client, key_op, now);
         note_unanswered(client, key_op, now);
     }
 }

@@ -93,6 +93,10 @@ bool congestion_must_give_way(const struct client *client, const struct key_op *
 /* Notes that a running key op has got its quorum. */
 void congestion_note_success(struct client *client, const struct key_op *key_op,
                              struct kho_now now);
+/* Limits the key's next run (run.h) to the puts that fit into a quarter of a timeout, at the pace
+ * of this write's proposal, which has succeeded or is given up. A shard works for each put of a
+ * run, so an overloaded key's runs would otherwise grow until all of them end too late. */
+void congestion_limit_runs(const struct client *client, struct key_op *key_op, struct kho_now now);
 /* Notes that a call is about to end because it is cancelled, or because its deadline has passed. */
 void congestion_note_failure(struct client *client, struct kv_call *call, bool cancelled,
                              struct kho_now now);

@@ -5,6 +5,8 @@
  * that can fail for lack of memory. */
 #include "client/lib/kv/replica/replica_op.h"
 
+#include <internal/proto/superseded.h>
+
 #include "client/lib/kv/replica/congestion.h"
 #include "client/lib/kv/replica/proof.h"
 #include "client/lib/rpc/deferral.h"
@@ -14,12 +16,19 @@
 
 uint32_t replica_op_preamble_size(const struct replica_op *replica_op)
 {
-    return replica_op->attested ? attestations_size(proof_of_write(replica_op)) : 0;
+    return replica_op->attested ? attestations_size(proof_of_write(replica_op))
+                                : replica_op_superseded(replica_op) * SUPERSEDED_SIZE;
 }
 
 uint32_t replica_op_preamble_encode(const struct replica_op *replica_op, uint8_t *to)
 {
-    return replica_op->attested ? attestations_encode(proof_of_write(replica_op), to) : 0;
+    if (replica_op->attested)
+        return attestations_encode(proof_of_write(replica_op), to);
+
+    uint32_t size = replica_op_preamble_size(replica_op);
+    if (size > 0)
+        memset(to, 0, size);
+    return size;
 }
 
 void replica_op_note_error(struct client *client, struct replica_op *replica_op, int status)
@@ -47,10 +56,15 @@ void replica_op_sent(struct replica_op *replica_op, struct request_frame *frame)
     queue_remove(&replica_op->link);
     replica_op->session->waiting_count[replica_op->kind]--;
     frame->loads[congestion_traffic(replica_op)] += replica_op->load;
+
+    /* The entries of superseded puts have no replica ops, because they share the record's status.
+     */
+    for (uint32_t left = replica_op_superseded(replica_op); left > 0; left--)
+        frame->replica_ops[frame->count++] = NULL;
     replica_op->frame = frame;
     replica_op->index = frame->count++;
     frame->replica_ops[replica_op->index] = replica_op;
-    frame->label_bytes += label_size(&replica_op->key_op->call->label);
+    frame->label_bytes += replica_op_label_bytes(replica_op);
     replica_op_mark_sent(replica_op);
 }
 
@@ -135,9 +149,8 @@ void replica_op_detach(struct client *client, struct replica_op *replica_op)
 /* Returns the bytes that a write needs in a frame. */
 static size_t replica_op_record_size(const struct replica_op *replica_op)
 {
-    const struct key_op *key_op = replica_op->key_op;
-    return replica_op_preamble_size(replica_op) + record_size(&key_op->record) +
-           label_size(&key_op->call->label);
+    return replica_op_preamble_size(replica_op) + record_size(&replica_op->key_op->record) +
+           replica_op_label_bytes(replica_op);
 }
 
 void replica_op_submit(struct client *client, struct replica_op *replica_op,

@@ -2,7 +2,7 @@
 #ifndef KHO_CLIENT_LIB_KV_REPLICA_REPLICA_OP_H
 #define KHO_CLIENT_LIB_KV_REPLICA_REPLICA_OP_H
 
-#include "client/lib/kv/state/types.h"
+#include "client/lib/kv/state/proposer.h"
 
 /* Queues a request of this kind for the replica, and withdraws any earlier one. */
 void replica_op_submit(struct client *client, struct replica_op *replica_op,
@@ -15,10 +15,23 @@ void replica_op_release_large(struct client *client, struct replica_op *replica_
 void replica_op_mark_sent(struct replica_op *replica_op);
 /* Moves the op from its session's queue to the end of a frame. */
 void replica_op_sent(struct replica_op *replica_op, struct request_frame *frame);
-/* Returns the size of what precedes the record in a write, which is any attestations. */
+/* Returns the size of what precedes the record in a write, which is any attestations or
+ * superseded puts. */
 uint32_t replica_op_preamble_size(const struct replica_op *replica_op);
 /* Writes what precedes the record (see replica_op_preamble_size()), and returns its size. */
 uint32_t replica_op_preamble_encode(const struct replica_op *replica_op, uint8_t *to);
+/* Returns how many entries for superseded puts (run.h) precede the op's own in a frame. */
+static inline uint32_t replica_op_superseded(const struct replica_op *replica_op)
+{
+    return replica_op->kind == REPLICA_OP_WRITE ? ballot_superseded(replica_op->key_op) : 0;
+}
+/* Returns the most bytes that the labels of all these entries add to a frame. */
+static inline uint32_t replica_op_label_bytes(const struct replica_op *replica_op)
+{
+    const struct key_op *key_op = replica_op->key_op;
+    return label_size(&key_op->call->label) +
+           (replica_op_superseded(replica_op) > 0 ? key_op->run->label_bytes : 0);
+}
 /* Returns the flags of a frame that carries the op. */
 static inline uint8_t replica_op_frame_flags(const struct replica_op *replica_op)
 {

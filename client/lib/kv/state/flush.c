@@ -61,6 +61,16 @@ void flush_extend(struct client *client, uint64_t serial)
     }
 }
 
+bool flush_separates(const struct client *client, uint64_t serial, uint64_t later)
+{
+    QUEUE_FOREACH (link, &client->flushes) {
+        const struct flush *flush = KHO_CONTAINER_OF(link, struct flush, link);
+        if (serial <= flush->serial && flush->serial < later)
+            return true;
+    }
+    return false;
+}
+
 void flush_settled(struct client *client, uint64_t serial)
 {
     QUEUE_FOREACH (link, &client->flushes) {

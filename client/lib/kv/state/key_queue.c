@@ -5,11 +5,16 @@
  * bound, because its own promises may not see a write that ended in doubt. A chained hash table
  * holds the front of each queue. If there is no memory to grow the table, it only gets slower.
  *
+ * If several puts wait when their turn comes, they form a run, whose last put gets the front
+ * (run.h).
+ *
  * A read joins the queue only if it needs a ballot. It waits only for the key op at the front. When
  * that ends, a version is usually chosen, so all waiting reads restart together. A read hands the
  * front to a write if one waits. Otherwise, reads that cannot complete their rewrites would keep
  * passing it to each other. */
 #include "client/lib/kv/state/key_queue.h"
+
+#include "client/lib/kv/state/run.h"
 
 static uint32_t key_queue_bucket(const struct client *client, const struct key_op *key_op)
 {
@@ -133,6 +138,27 @@ static struct key_op *key_queue_next_write(struct key_op *front)
     return NULL;
 }
 
+/* Chooses the successor of `front` among its waiters, of which there must be one. */
+static struct key_op *key_queue_next(struct client *client, struct key_op *front)
+{
+    struct key_op *next = KHO_CONTAINER_OF(front->waiters.next, struct key_op, link);
+    struct key_op *write = key_queue_next_write(front);
+    if (write == NULL)
+        return next;
+
+    /* A write passes its version on, so that the next write's ballot is higher. After a read, a
+     * write goes first, so that reads cannot starve it. */
+    if (kv_call_is_write(front->call))
+        write->highest_version = version_max(
+            write->highest_version, version_max(front->highest_version, front->record.version));
+    else
+        next = write;
+    write->key_is_late |= front->key_is_late;
+    write->run_puts_max = front->run_puts_max;
+
+    return next == write ? run_form(client, &front->waiters, write) : next;
+}
+
 void key_queue_leave(struct client *client, struct key_op *key_op)
 {
     struct key_op **at = key_op->bucket_link;
@@ -140,22 +166,13 @@ void key_queue_leave(struct client *client, struct key_op *key_op)
         return;
 
     bucket_remove(key_op);
-    if (queue_empty(&key_op->waiters)) {
+    struct key_op *next = key_op->run != NULL ? run_hand_over(key_op) : NULL;
+    if (next == NULL && queue_empty(&key_op->waiters)) {
         client->key_queues.count--;
         return;
     }
-
-    /* A write passes its version on, so that the next write's ballot is higher. After a read, a
-     * write goes first, so that reads cannot starve it. */
-    struct key_op *next = KHO_CONTAINER_OF(key_op->waiters.next, struct key_op, link);
-    struct key_op *write = key_queue_next_write(key_op);
-    if (write != NULL && kv_call_is_write(key_op->call))
-        write->highest_version = version_max(
-            write->highest_version, version_max(key_op->highest_version, key_op->record.version));
-    else if (write != NULL)
-        next = write;
-    if (write != NULL && key_op->key_is_late)
-        write->key_is_late = true;
+    if (next == NULL)
+        next = key_queue_next(client, key_op);
 
     /* The successor takes this key op's place in the hash chain, and inherits the other waiters. */
     queue_remove(&next->link);

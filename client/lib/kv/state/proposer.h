@@ -4,7 +4,7 @@
 
 #include <internal/base/quantities.h>
 
-#include "client/lib/kv/state/types.h"
+#include "client/lib/kv/state/run.h"
 
 /* How long a read waits for the replicas to agree: the longer of these two durations. */
 #define PROPOSER_PATIENCE_NS          (20 * MS_NS)
@@ -108,6 +108,12 @@ static inline struct ballot *ballot_of(const struct key_op *key_op)
 static inline struct key_writer *writer_of(const struct key_op *key_op)
 {
     return &proposer_of(key_op)->writer;
+}
+
+/* Returns how many puts the current ballot supersedes. A rewrite applies none. */
+static inline uint32_t ballot_superseded(const struct key_op *key_op)
+{
+    return key_op->run != NULL && ballot_of(key_op)->kind == BALLOT_WRITE ? key_op->run->count : 0;
 }
 
 /* Makes the key op hold another record of its key. The value is borrowed. */

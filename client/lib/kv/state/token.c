@@ -4,8 +4,9 @@
  *     0   4 magic      "khoT"
  *     4   1 format     3
  *     5   1 flags      1 for a deletion; 2 for KHO_IF_NEWER; 4 for an aged version
- *     6   2 reserved   0
- *     8   8 counter    the version's counter, 1 to KHO_COUNTER_CEILING
+ *     6   1 distance   how far the write's version is below the ballot's counter (run.h)
+ *     7   1 reserved   0
+ *     8   8 counter    the ballot's counter, 1 to KHO_COUNTER_CEILING
  *    16   4 writer
  *    20   4 epoch      in which the ballot was proposed
  *    24  12 key        key_hash() for collection 0, whose seed is the XXH3-64
@@ -38,6 +39,7 @@ struct token_fields {
     struct version version;
     uint32_t ballot_epoch, ballot_scope;
     struct key_condition condition;
+    uint8_t run_distance;
 };
 
 static void token_encode(const struct key_op *key_op, const struct token_fields *fields,
@@ -48,6 +50,7 @@ static void token_encode(const struct key_op *key_op, const struct token_fields 
     to[4] = 3;
     to[5] = record_is_tombstone(&key_op->record) ? TOKEN_TOMBSTONE : 0;
     to[5] |= fields->condition.born_ms != 0 ? TOKEN_AGED : 0;
+    to[6] = fields->run_distance;
 
     kho_store64(to + 8, fields->version.counter);
     kho_store32(to + 16, fields->version.writer);
@@ -68,7 +71,8 @@ static void token_encode(const struct key_op *key_op, const struct token_fields 
 void token_make(const struct key_op *key_op, struct kho_token *ret)
 {
     struct token_fields fields = {key_op->record.version, key_op->ballot_epoch,
-                                  key_op->ballot_scope, key_op_condition(key_op)};
+                                  key_op->ballot_scope, key_op_condition(key_op),
+                                  key_op->run_distance};
     token_encode(key_op, &fields, ret->bytes);
 }
 
@@ -79,6 +83,7 @@ int token_check(const struct kho_token *token, struct key_op *key_op)
         .version = {kho_load64(from + 8), kho_load32(from + 16)},
         .ballot_epoch = kho_load32(from + 20),
         .ballot_scope = kho_load32(from + 36),
+        .run_distance = from[6],
     };
     if ((from[5] & TOKEN_ORIGIN) != 0)
         fields.condition = (struct key_condition){
@@ -89,7 +94,8 @@ int token_check(const struct kho_token *token, struct key_op *key_op)
     /* Encoding the fields again checks the magic, the checksum, the key and the value at once. */
     struct kho_token expected;
     token_encode(key_op, &fields, expected.bytes);
-    if (fields.version.counter < 1 || fields.version.counter > KHO_COUNTER_CEILING ||
+    if (fields.version.counter <= fields.run_distance ||
+        fields.version.counter > KHO_COUNTER_CEILING ||
         memcmp(expected.bytes, from, sizeof expected.bytes) != 0)
         return KHO_ETOKEN;
 
@@ -97,6 +103,7 @@ int token_check(const struct kho_token *token, struct key_op *key_op)
     key_op->record.version = fields.version;
     key_op->ballot_epoch = fields.ballot_epoch;
     key_op->ballot_scope = fields.ballot_scope;
+    key_op->run_distance = fields.run_distance;
     key_op->call->conditions[key_op->index] = fields.condition;
     return 0;
 }

@@ -18,6 +18,7 @@
 struct kv_call;
 struct proof;
 struct request_frame;
+struct run;
 struct write_block;
 struct large_write;
 
@@ -108,6 +109,7 @@ struct key_op {
      * call is unresolved. */
     struct record record;
     const uint8_t *raw;     /* the uncompressed value for a get, or its start for a look-up */
+    struct run *run;        /* the run that a put is part of (run.h), or NULL */
     struct proof *proof;    /* a rewrite's attestations, in the call's memory; NULL until needed */
     uint32_t value_len_max; /* read: the limit from its item (items.h), or 0 */
     uint32_t ballot_epoch;  /* write: the epoch of its proposal (R8), or 0 if it has made none */
@@ -129,6 +131,10 @@ struct key_op {
     bool key_is_late : 1; /* its caller, or that of a write before it in the key queue, gave up */
     bool skipped : 1;     /* write: it has lost its turn, and waits in no queue for its end */
     bool paused : 1;      /* write: it is at the front of its key queue, and waits for a busy key */
+    bool superseded : 1;  /* put: it is queued in `run`, and ends with the last put of that */
+    uint8_t run_index;    /* its place in `run` while it is superseded */
+    uint8_t run_distance; /* how far its version's counter is below that of its proposal */
+    uint16_t run_puts_max; /* the limit on its key's next run (congestion.h), or 0 for none */
     int error; /* the status if the read or the ballot fails; 0 stands for KHO_EUNAVAILABLE */
     /* A hash of the set of replicas: the sum of their sessions' `id_hash`. Records with equal
      * hashes may share a write block. A collision is harmless, because a session that needs only
@@ -187,6 +193,7 @@ struct kv_call {
     bool in_ledger;               /* the collection is a ledger, where a put may be applied twice */
     bool in_objects;              /* it is a collection of objects */
     uint64_t bytes;               /* total size of keys and values */
+    uint64_t run_bytes;           /* the memory of the runs that its puts own or have owned */
     char collection_name[KHO_NAME_MAX + 1];
     struct label label; /* an internal call has that of the call which it serves */
     struct key_op *key_ops;

@@ -236,6 +236,26 @@ static enum history_result history_result_of(const struct kho_result *r)
                                            : HISTORY_IN_DOUBT;
 }
 
+/* Checks that an applied put's version fits the order in which its client has submitted the puts
+ * that were in flight with it. A run gives them all their versions at once (R8.12). */
+static void order_check(struct workload *w, const struct history_op *put)
+{
+    const struct history *h = &w->history;
+    if (put->result != HISTORY_OK || put->condition != KHO_ALWAYS)
+        return;
+
+    for (const struct history_op *other = h->ops; other < h->ops + h->count; other++) {
+        if (other == put || other->key != put->key || other->client != put->client ||
+            other->kind != HISTORY_WRITE || other->result != HISTORY_OK ||
+            other->condition != KHO_ALWAYS || other->ended_ns < put->begun_ns)
+            continue;
+        if ((version_compare(other->version, put->version) < 0) != (other < put))
+            sim_fail(w->sim, "key %u: the versions of client %u's values %llu and %llu are swapped",
+                     put->key, put->client, (unsigned long long)other->value,
+                     (unsigned long long)put->value);
+    }
+}
+
 static void record_write_result(struct ticket *ticket, struct ticket_item *item,
                                 const struct kho_result *r)
 {
@@ -255,6 +275,8 @@ static void record_write_result(struct ticket *ticket, struct ticket_item *item,
     w->checked.refused_full += r->status == KHO_EFULL;
     w->ops_in_doubt += outcome == HISTORY_IN_DOUBT;
     history_end(&w->history, item->op, outcome, 0, version_of(r));
+    if (!item->is_retry)
+        order_check(w, &w->history.ops[item->op]);
     item->token = r->token;
     record_cas_result(ticket, item, r);
 }
