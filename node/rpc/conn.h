@@ -95,6 +95,15 @@ enum { CONN_COUNTS = 4 };
 struct request;
 struct read_slot;
 
+/* What a connection has been promised, and how promptly it writes (gathering.h). */
+struct conn_promises {
+    uint64_t since_ns; /* when it got the first promise after its latest write */
+    uint64_t delay_ns; /* the time from a promise to the latest write that had one */
+    uint64_t sequence; /* the commit of its latest write */
+    uint32_t count;    /* of the promises since `since_ns`, up to a limit */
+    bool has_delay;    /* it has made such a write, and has released no promise since */
+};
+
 struct conn {
     struct conn_shared *shared;
     int32_t handle;
@@ -136,6 +145,8 @@ struct conn {
     struct queue work_link;                          /* in server->runnable or server->starved */
     struct queue readable_link;                      /* in server->cpu_queue */
     uint64_t readable_since_ns, readable_since_turn; /* when it joined that queue */
+    struct queue promised_link;                      /* in server->gathering */
+    struct conn_promises promises;
     uint64_t wait_bytes; /* the memory or store capacity that the waiting frame needs */
     uint32_t wait_records;
     uint64_t shares[CONN_SHARES]; /* how much of each resource it has taken (fair_queue.h) */

@@ -133,6 +133,19 @@ struct write_queue {
     } done; /* the disk's recent work, in which older work counts less */
 };
 
+/* The writes that are expected, and the newest commit that has any (gathering.h). */
+struct gathering {
+    struct queue promised; /* the connections that have got a promise since their latest write */
+    struct gathered_commit {
+        uint64_t sequence;
+        const struct account *account; /* of its first write; only compared */
+        uint64_t writes, bytes;
+        uint64_t patience_ns, due_ns; /* the least that any of its writes allows */
+        bool may_wait;
+    } commit;
+    bool is_waiting;
+};
+
 struct server {
     struct conn_shared shared; /* must be first, because server_of() casts conn->shared */
     const struct shard_options *options;
@@ -153,6 +166,7 @@ struct server {
 
     struct cpu_queue cpu_queue;
     struct write_queue write_queue;
+    struct gathering gathering;
 
     struct queue awaiting_mark;     /* requests that wait for the promise mark to be durable (R8) */
     struct queue awaiting_boundary; /* ERASE requests whose boundary is not durable yet (R14) */

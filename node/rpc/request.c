@@ -6,6 +6,7 @@
 #include "node/rpc/request.h"
 
 #include "node/rpc/auditing.h"
+#include "node/rpc/gathering.h"
 #include "node/rpc/shedding.h"
 #include "node/rpc/write_queue.h"
 
@@ -167,6 +168,7 @@ void request_await_commit(struct server *server, struct request *request)
     queue_push_front(before, &request->link);
     request->accepted_ns = server->shared.now.mono_ns;
     write_queue_add(request);
+    gathering_note_write(request);
 }
 
 /* --- Responses -------------------------------------------------------------------------------- */

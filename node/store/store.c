@@ -886,6 +886,11 @@ void store_tune(struct store *store, const struct shard_tuning *tuning)
     scrub_set_period(&store->scrub, tuning->scrub_ms);
 }
 
+void store_hold_commit(struct store *store, uint64_t sequence)
+{
+    store->held_sequence = sequence;
+}
+
 void store_step_end(struct store *store, struct kho_now now)
 {
     /* Record damage before a segment is reclaimed, so that a damaged file is not reused. */
@@ -904,7 +909,9 @@ void store_step_end(struct store *store, struct kho_now now)
         stream_step(&store->stream, now);
 
         /* Writes start last, so that they include any copies that compaction has just added. */
-        log_start_writes(&store->log, true, now);
+        const struct commit *filling = store->log.filling;
+        bool is_held = filling != NULL && filling->sequence == store->held_sequence;
+        log_start_writes(&store->log, !is_held, now);
         log_zero_ahead(&store->log);
     }
 

@@ -41,6 +41,7 @@ struct store {
     uint64_t writing_generation; /* generation of the manifest write in flight */
     /* After a key rotation, the first manifest generation that uses the new master key; else 0. */
     uint64_t current_key_generation;
+    uint64_t held_sequence; /* set by store_hold_commit() */
     uint64_t manifest_retry_ns;
     uint64_t manifest_checkpoint_offset; /* the checkpoint's offset in the file being written */
     uint64_t checkpoint_due_ns;          /* when to write the checkpoint next, or UINT64_MAX */

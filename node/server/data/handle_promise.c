@@ -13,6 +13,7 @@
 #include "node/server/data/handle_promise.h"
 
 #include "node/rpc/auditing.h"
+#include "node/rpc/gathering.h"
 #include "node/rpc/request.h"
 #include "node/server/data/attested.h"
 #include "node/server/data/handle_probe.h"
@@ -108,6 +109,11 @@ static uint64_t prepare_group(struct conn *conn, struct access_policy *policy, c
             mark = kho_max(mark, response.promise + 1);
         else
             server->promises_refused += !entries[i].release;
+
+        if (response.refusal == WIRE_PROMISED)
+            gathering_note_promise(conn);
+        else if (entries[i].release)
+            gathering_note_release(conn);
 
         if (response.refusal == WIRE_REFUSED_WAIT)
             account_discount_refusal(&conn->shared->accounts, conn->account);

@@ -269,6 +269,10 @@ void store_set_bandwidth_short(struct store *store, bool is_short)
 {
     (void)store, (void)is_short;
 }
+void store_hold_commit(struct store *store, uint64_t sequence)
+{
+    (void)store, (void)sequence;
+}
 int store_write(struct store *store, uint32_t partition, struct key_hash hash,
                 const struct record *record, unsigned flags, uint64_t purge_generation,
                 struct kho_now now, uint64_t *ret_sequence)

@@ -19,6 +19,7 @@ uint64_t vnet_delay(struct vnet *net)
 uint64_t vconn_delay(struct vconn *c)
 {
     uint64_t lag = c->net->sim->now_ns < c->lag_until ? c->lag_ns : 0;
+    lag += c->client != 0 ? c->net->options.far_clients_ns : 0;
     return rng_delay(&c->timing_rng, c->net->options.delay_ns) + c->net->options.distance_ns + lag;
 }
 

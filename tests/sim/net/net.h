@@ -57,6 +57,7 @@ struct vnet_callbacks {
 struct vnet_options {
     uint64_t delay_ns;           /* typical one-way delay */
     uint64_t distance_ns;        /* a constant that is added to each one-way delay */
+    uint64_t far_clients_ns;     /* a further one for all clients but the first */
     uint32_t chunk_bytes_max;    /* maximum bytes per delivery; 0 delivers all that is available */
     uint32_t short_delivery_ppm; /* chance that a delivery is cut to a few bytes */
     uint32_t connections_max;    /* per node, at most VNET_CONNS_MAX */
