@@ -6,6 +6,9 @@
  * the option inflight_bytes_max is reached, calls wait in order until there is room. Deletes and
  * erasures can pass the waiting calls of other keys, and the reverse (queue.h).
  *
+ * While calls do not overlap, the calling thread does the client's work itself. queue.h says what
+ * that means for signal handlers.
+ *
  * A call returns 0 only if the call and all its records have succeeded.
  *
  * Calls that have results fill in a struct kho_completion, whether they succeed or not. The caller

@@ -62,7 +62,7 @@
  *     program was paused.
  * compress_min (a size up to 16M, or "off"; default 8000)
  *     A put compresses each value of at least this many bytes, once for all replicas, if that saves
- *     at least an eighth of its size. This takes about 1 ms per MiB on the client's thread. Readers
+ *     at least an eighth of its size. This takes about 1 ms per MiB of the client's time. Readers
  *     receive the original bytes. Independently, values below 8,000 bytes are compressed together
  *     if several are waiting to be sent.
  * zone (at most 32 printable ASCII characters, without spaces)
@@ -80,6 +80,11 @@
  *     "on" runs kho/kho-relay in the directory of libkho.so, or, with the static library, in the
  *     directory for which that was configured. kho_open and a client with bulk_rate never use a
  *     relay. queue.h lists what differs with one.
+ * polling ("on" or "off"; default "off")
+ *     For a completion queue whose program polls kho_queue_fd in an event loop. With "on",
+ *     kho_queue_submit itself sends a small request if no other is in flight, and kho_queue_take
+ *     receives the responses to such a read. If the program does not call it within 10 ms, the
+ *     queue's thread takes over. The option has no effect together with relay or etcd.
  * etcd
  *     The addresses of the etcd members, "http://HOST:PORT,https://HOST:PORT". One reachable member
  *     is enough. An address without a scheme has the default port 2379, and uses https if a PEM

@@ -9,6 +9,14 @@
  * were accepted. In a child created by fork(), kho_queue_submit returns KHO_EFORKED for an
  * inherited queue, and the other calls return KHO_ECLOSED or have no effect.
  *
+ * The caller's thread. Handing a request to the queue's thread and back costs about as much as a
+ * small get. While a request is the only one in flight, its caller may therefore do the client's
+ * work itself: in kho_queue_wait after KHO_REQUEST_WAIT, and in kho_queue_submit and kho_queue_take
+ * with the option polling. It does so only if it has 128 KiB of stack left. The queue's thread does
+ * whatever remains afterwards, such as writing to a lagging replica. No signal ends a wait. A
+ * handler that interrupts one of these functions may hold up other threads' requests, and must
+ * neither use the queue nor jump out.
+ *
  * Implausible requests. A request that probably has a mistake which would destroy records completes
  * with -EINVAL and a `detail`, and writes nothing. These requests are implausible:
  * - a write whose expiry time is more than a minute in the past, unless it has a token, the
@@ -156,7 +164,10 @@ enum kho_request_flag {
      * cancellation or the shutdown. It never repeats the write, so the status may be
      * KHO_ENOTAPPLIED. If a request with a token fails as a whole, its write remains in doubt. */
     KHO_REQUEST_RESOLVE = 512,
-    KHO_REQUEST_ACCEPT_ABSENT = 1024 /* the flag KHO_ERASE_ACCEPT_ABSENT of an erasure */
+    KHO_REQUEST_ACCEPT_ABSENT = 1024, /* the flag KHO_ERASE_ACCEPT_ABSENT of an erasure */
+    /* With KHO_REQUEST_PRIVATE: the caller calls kho_queue_wait next, and the request need not
+     * start before that. This makes a lone request faster. */
+    KHO_REQUEST_WAIT = 2048
 };
 
 /* A request. Zero it, then set what applies. The queue copies everything that it points to.
@@ -245,8 +256,9 @@ KHO_API void kho_queue_cancel(struct kho_queue *queue, uint64_t tag);
 KHO_API void kho_queue_scan_close(struct kho_queue *queue, uint64_t scan);
 
 /* Returns a non-blocking file descriptor that is readable whenever kho_queue_take has a completion
- * or KHO_ECLOSED to return. The caller may poll the descriptor, but must not read or close it. In a
- * forked child, this function returns KHO_ECLOSED. */
+ * or KHO_ECLOSED to return. With the option polling, it is also readable if that function has other
+ * work to do. The caller may poll the descriptor, but must not read or close it. In a forked child,
+ * this function returns KHO_ECLOSED. */
 KHO_API int kho_queue_fd(struct kho_queue *queue);
 /* Takes up to `capacity` completions, and returns their number. If there is none, it waits for at
  * most `timeout_ms` (without limit if that is negative), and may then return 0. After a shutdown,

@@ -53,16 +53,16 @@ target_link_libraries(unit_backup_core_test PRIVATE kho_test_backup_sim)
 target_link_libraries(unit_hunt_test PRIVATE kho_sim_hunt)
 
 # The public API is tested as the archive that services link. api_test also makes the admin's calls.
-foreach(name completion_queue queue_backpressure queue_fallback)
+foreach(name completion_queue queue_backpressure queue_caller queue_fallback)
   target_link_libraries(unit_${name}_test PRIVATE kho_static PkgConfig::UV Threads::Threads)
 endforeach()
 target_link_libraries(unit_api_test PRIVATE kho_admin PkgConfig::UV Threads::Threads)
 set_property(TEST unit.api_test unit.completion_queue_test unit.queue_backpressure_test
-  unit.io_engine_test unit.lanes_test unit.resolver_test unit.tls_handshake_test
+  unit.queue_caller_test unit.io_engine_test unit.lanes_test unit.resolver_test unit.tls_handshake_test
   APPEND PROPERTY LABELS threads)
 # These tests have deadlines on the real clock, so the quick tier leaves them out.
 set_property(TEST unit.api_test unit.completion_queue_test unit.queue_backpressure_test
-  unit.net_test APPEND PROPERTY LABELS realtime)
+  unit.queue_caller_test unit.net_test APPEND PROPERTY LABELS realtime)
 
 # The queue's tests run again with a host relay.
 foreach(name completion_queue queue_backpressure)

@@ -81,6 +81,15 @@ static const char *parse_relay(struct setting *s)
     return parse_text(s);
 }
 
+static const char *parse_polling(struct setting *s)
+{
+    bool is_on = strcmp(s->text, "on") == 0;
+    if (!is_on && strcmp(s->text, "off") != 0)
+        return "write 'on' or 'off'";
+    *(bool *)s->member = is_on;
+    return NULL;
+}
+
 /* It differs from parse_text() only for options_export(). */
 static const char *parse_path(struct setting *s)
 {
@@ -187,6 +196,7 @@ static const struct option {
     OPTION(compress_min, parse_value_size_or_off),
     OPTION(zone, parse_zone),
     OPTION(relay, parse_relay),
+    OPTION(polling, parse_polling),
     OPTION(etcd, parse_etcd),
     OPTION(etcd_user, parse_text),
     OPTION(etcd_ca, parse_path),
@@ -446,7 +456,7 @@ int options_export(const struct kho_options *options, struct relay_settings *ret
         ret->public_len = ret->len;
         if (OPTIONS[i].parse == NULL && options->values.certs != NULL)
             value = options->certs.directory;
-        if (value == NULL || OPTIONS[i].parse == parse_relay)
+        if (value == NULL || OPTIONS[i].parse == parse_relay || OPTIONS[i].parse == parse_polling)
             continue;
 
         char base[PATH_MAX] = "";

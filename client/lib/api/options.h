@@ -22,8 +22,9 @@ int options_resolve_identity(const struct kho_options *options, struct client_op
  * out. The caller destroys it. */
 struct kho_options *options_copy(const struct kho_options *options);
 
-/* Stores the options that are set, except for `relay`, in the form in which a host relay gets them.
- * Their paths become absolute. Returns 0, -E2BIG, or -errno if the working directory is unknown. */
+/* Stores the options that are set, except for `relay` and `polling`, in the form in which a host
+ * relay gets them. Their paths become absolute. Returns 0, -E2BIG, or -errno if the working
+ * directory is unknown. */
 int options_export(const struct kho_options *options, struct relay_settings *ret);
 
 #endif

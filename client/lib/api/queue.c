@@ -7,6 +7,10 @@
  * few system calls per batch, and none per request. With the option relay, queue_relay.c takes the
  * place of that thread, until it falls back to it.
  *
+ * A request that is alone in flight needs no such batching, and would only pay for waking the
+ * thread and being woken. So the thread then lends its loop to the callers (shared_loop.h), who run
+ * the same code as it does. Once requests overlap, it takes the loop back, and keeps it.
+ *
  * A program usually answers a burst of completions with a burst of requests. If the first of them
  * woke the client's thread, the burst would break into many small frames and commits. After it has
  * published a burst, the thread is therefore woken only once as many requests have arrived, or for
@@ -42,6 +46,10 @@ enum {
     SPARE_TICKETS_MAX = 4096,
     BUCKET_BITS_MIN = 8,
     BURST_MIN = 32, /* the fewest completions of one step that count as a burst */
+    /* After requests have overlapped, this many must be alone before callers get the loop again.
+     * Among threads that share a client, it would otherwise change hands all the time. */
+    LONE_REQUESTS_MIN = 4,
+    POLLING_COST_MAX = 16 << 10, /* a larger request would hold up the program's event loop */
     /* The minimum time between two searches for expired tickets, as each visits all waiting
        tickets. */
     EXPIRY_INTERVAL_MS = 10
@@ -67,9 +75,12 @@ static bool is_ready(const struct kho_queue *q)
 static void unlock(struct kho_queue *q)
 {
     bool wake = q->wake_wanted && !q->wake_written;
-    bool ready = is_ready(q) && !q->ready_written;
+    bool ready = is_ready(q) && !q->ready_written && !q->is_receiving;
     q->wake_written |= wake;
     q->ready_written |= ready;
+    q->ready_unread += ready;
+    if (wake)
+        shared_loop_end_polling(&q->loop);
     pthread_mutex_unlock(&q->lock);
     if (q->hosted)
         return;
@@ -77,6 +88,117 @@ static void unlock(struct kho_queue *q)
         eventfd_write(q->wake_fd, 1);
     if (ready)
         eventfd_write(q->ready_fd, 1);
+}
+
+static bool ticket_is_announced(const struct ticket *ticket)
+{
+    return ticket->state == TICKET_OFFERED || ticket->state == TICKET_ENDED;
+}
+
+/* --- Callers that run the loop ---------------------------------------------------------------- */
+
+/* Decides what the submitter of a ticket that is about to be accepted does itself. */
+static enum caller_part caller_part_for(const struct kho_queue *q, const struct ticket *ticket)
+{
+    int operation = ticket->request.operation;
+    if (!q->lends_loop || q->is_relayed || q->lone_requests_due > 0)
+        return CALLER_LEAVES;
+    if ((ticket->request.flags & KHO_REQUEST_WAIT) != 0)
+        return CALLER_WAITS;
+    if (q->loop.program_fd < 0 || ticket->private || operation > KHO_OP_STAT ||
+        ticket->cost > POLLING_COST_MAX)
+        return CALLER_LEAVES;
+
+    /* A write has a second round, which must not wait for a busy event loop: the replicas keep
+     * other writers of the key waiting meanwhile. */
+    return operation == KHO_OP_GET || operation == KHO_OP_STAT ? CALLER_POLLS : CALLER_SENDS;
+}
+
+/* Offers the loop if it is idle, and if the next caller will probably want it. */
+static void loop_offer(struct kho_queue *q)
+{
+    if (q->caller_part != CALLER_LEAVES && q->running_count == 0 && !q->shutting_down)
+        shared_loop_offer(&q->loop);
+}
+
+/* Returns true if the caller now runs the loop. Until loop_leave(), which needs *ret_cancel_state,
+ * the thread cannot be cancelled, because the loop would then be lost. */
+static bool loop_take(struct kho_queue *q, enum loop_watcher watcher, int *ret_cancel_state)
+{
+    pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, ret_cancel_state);
+    if (shared_loop_take(&q->loop, watcher))
+        return true;
+    pthread_setcancelstate(*ret_cancel_state, NULL);
+    return false;
+}
+
+/* The client may have begun to close, so after a shutdown no other caller may get the loop. */
+static void loop_leave(struct kho_queue *q, int cancel_state)
+{
+    bool polls = q->caller_part == CALLER_POLLS && !q->wake_written;
+    if (q->shutting_down)
+        shared_loop_return(&q->loop);
+    else
+        shared_loop_leave(&q->loop, polls ? WATCHER_PROGRAM : WATCHER_OWNER);
+    pthread_setcancelstate(cancel_state, NULL);
+}
+
+/* Starts and sends the accepted tickets, if the loop can be taken. Returns true if it was, and the
+ * caller must then leave it. */
+static bool loop_send(struct kho_queue *q, enum loop_watcher watcher, int *ret_cancel_state)
+{
+    if (!loop_take(q, watcher, ret_cancel_state))
+        return false;
+    unlock(q);
+    queue_thread_send(q);
+    lock(q);
+    return true;
+}
+
+/* Runs the loop, if it can be taken, until the ticket has ended or `until_ns` has passed. */
+static void loop_run_until(struct kho_queue *q, const struct ticket *ticket, uint64_t until_ns)
+{
+    int cancel_state;
+    if (!loop_send(q, WATCHER_NONE, &cancel_state))
+        return;
+
+    while (!ticket_is_announced(ticket) && !q->shutting_down &&
+           (until_ns == UINT64_MAX || os_now().mono_ns < until_ns)) {
+        unlock(q);
+        queue_thread_poll(q, until_ns);
+        lock(q);
+    }
+    loop_leave(q, cancel_state);
+}
+
+/* Handles the responses that the program has polled for, without blocking. */
+static void loop_receive(struct kho_queue *q)
+{
+    int cancel_state;
+    if (!loop_take(q, WATCHER_PROGRAM, &cancel_state)) {
+        shared_loop_end_polling(&q->loop);
+        return;
+    }
+
+    q->is_receiving = true;
+    unlock(q);
+    queue_thread_poll(q, 0);
+    lock(q);
+    q->is_receiving = false;
+    loop_leave(q, cancel_state);
+}
+
+uv_run_mode queue_lend_loop(struct kho_queue *q)
+{
+    lock(q);
+    if (q->shutting_down)
+        shared_loop_return(&q->loop);
+    shared_loop_stand_by(&q->loop);
+
+    loop_offer(q);
+    uv_run_mode mode = q->loop.runner == RUNNER_OFFERED ? UV_RUN_NOWAIT : UV_RUN_ONCE;
+    unlock(q);
+    return mode;
 }
 
 /* --- Tickets by tag --------------------------------------------------------------------------- */
@@ -170,11 +292,6 @@ static void ticket_announce(struct kho_queue *q, struct ticket *ticket, enum tic
         queue_push(&q->completed, &ticket->link);
 }
 
-static bool ticket_is_announced(const struct ticket *ticket)
-{
-    return ticket->state == TICKET_OFFERED || ticket->state == TICKET_ENDED;
-}
-
 /* Initialises a condition whose timed waits use the monotonic clock. On Linux, that cannot fail. */
 static void condition_init_monotonic(pthread_cond_t *condition)
 {
@@ -186,14 +303,21 @@ static void condition_init_monotonic(pthread_cond_t *condition)
 }
 
 /* Waits for ticket_announce() on this ticket, with the lock released. Returns false if the
- * monotonic time `until` passes first. If `until` is NULL, it waits without limit. */
-static bool ticket_await(struct kho_queue *q, struct ticket *ticket, const struct timespec *until)
+ * monotonic time `until_ns` passes first. That is UINT64_MAX for no limit, and 0 for no wait. */
+static bool ticket_await(struct kho_queue *q, struct ticket *ticket, uint64_t until_ns)
 {
+    const struct timespec limit = {.tv_sec = (time_t)(until_ns / (1000 * MS_NS)),
+                                   .tv_nsec = (long)(until_ns % (1000 * MS_NS))};
+    const struct timespec *until = until_ns != UINT64_MAX ? &limit : NULL;
     pthread_cond_t announced;
     condition_init_monotonic(&announced);
+    ticket->waiter = &announced;
+
+    if (ticket->state == TICKET_ACCEPTED && q->caller_part == CALLER_WAITS && until_ns != 0)
+        loop_run_until(q, ticket, until_ns);
+    q->wake_wanted |= q->wake_deferred;
 
     bool attends = q->is_relayed && ticket->state == TICKET_ACCEPTED;
-    ticket->waiter = &announced;
     unlock(q); /* unlike the wait below, unlock() also wakes the threads that have new work */
     if (attends)
         queue_relay_attend(q, ticket->tag, until);
@@ -377,7 +501,7 @@ static int line_join(struct kho_queue *q, struct ticket *ticket, const struct kh
 
     /* This thread takes the offer of room itself, so kho_queue_take() must not see it. */
     ticket->private = true;
-    ticket_await(q, ticket, NULL);
+    ticket_await(q, ticket, UINT64_MAX);
     if (ticket->state == TICKET_OFFERED)
         return 0;
     int status = ticket->completion.status;
@@ -438,6 +562,12 @@ static int submit_admit(struct kho_queue *q, const struct kho_request *request, 
 
 static void submit_accept(struct kho_queue *q, struct ticket *ticket)
 {
+    if (q->running_count++ > 0)
+        q->lone_requests_due = LONE_REQUESTS_MIN;
+    else
+        q->lone_requests_due -= q->lone_requests_due > 0;
+    q->caller_part = caller_part_for(q, ticket);
+
     ticket->state = TICKET_ACCEPTED;
     queue_push(&q->accepted, &ticket->link);
     if (ticket->cancelled)
@@ -445,13 +575,32 @@ static void submit_accept(struct kho_queue *q, struct ticket *ticket)
     q->burst_expected -= q->burst_expected > 0;
 
     /* With a relay, kho_queue_submit() itself sends the ticket. */
-    q->wake_wanted |= q->is_relayed ? ticket->tag == 0 : q->burst_expected == 0 || ticket->private;
+    if (q->is_relayed)
+        q->wake_wanted |= ticket->tag == 0;
+    else if (q->caller_part != CALLER_LEAVES)
+        q->wake_deferred = true;
+    else
+        q->wake_wanted |= q->burst_expected == 0 || ticket->private;
 
     /* The client starts the accepted tickets in order, so later writes of these keys may follow. */
     if (!queue_empty(&ticket->order_link)) {
         queue_remove(&ticket->order_link);
         lines_advance(q);
     }
+}
+
+/* Sends the latest request in this thread, if that is its part. */
+static void submit_send(struct kho_queue *q)
+{
+    int cancel_state;
+    if (q->caller_part != CALLER_SENDS && q->caller_part != CALLER_POLLS)
+        return;
+
+    enum loop_watcher watcher = q->caller_part == CALLER_POLLS ? WATCHER_PROGRAM : WATCHER_NONE;
+    if (loop_send(q, watcher, &cancel_state))
+        loop_leave(q, cancel_state);
+    else
+        q->wake_wanted = true;
 }
 
 int kho_queue_submit(struct kho_queue *q, const struct kho_request *request)
@@ -486,6 +635,7 @@ int kho_queue_submit(struct kho_queue *q, const struct kho_request *request)
         status = KHO_ECLOSED;
     if (status == 0) {
         submit_accept(q, ticket);
+        submit_send(q);
     } else {
         ticket->line->bytes -= ticket->cost;
         ticket_destroy(q, ticket);
@@ -554,7 +704,7 @@ void queue_collect_work(struct kho_queue *q, struct queue_work *ret_work)
     queue_append_all(&ret_work->cancelled, &q->cancelled);
     ret_work->expiry_ns = q->expiry_ns;
     ret_work->shutting_down = q->shutting_down;
-    q->wake_wanted = q->wake_written = false;
+    q->wake_wanted = q->wake_written = q->wake_deferred = false;
     unlock(q);
 }
 
@@ -599,6 +749,7 @@ size_t queue_publish(struct kho_queue *q, struct queue *ended)
         KHO_ASSERT(ticket->state == TICKET_ACCEPTED && ticket->line->bytes >= ticket->cost);
         queue_remove(&ticket->cancel_link);
         ticket->line->bytes -= ticket->cost;
+        q->running_count--;
 
         /* Private tickets do not count towards a burst, because a private request always wakes the
          * client's thread at once. */
@@ -617,6 +768,7 @@ size_t queue_publish(struct kho_queue *q, struct queue *ended)
     if (burst_begins || q->burst_expected > 0)
         q->burst_expected += count;
     lines_advance(q);
+    loop_offer(q);
     unlock(q);
     return burst_begins ? count : 0;
 }
@@ -664,13 +816,18 @@ void queue_publish_closed(struct kho_queue *q)
 
 int kho_queue_fd(struct kho_queue *q)
 {
-    return usable(q) ? q->ready_fd : KHO_ECLOSED;
+    if (!usable(q))
+        return KHO_ECLOSED;
+    return q->loop.program_fd >= 0 ? q->loop.program_fd : q->ready_fd;
 }
 
 static int take_available(struct kho_queue *q, struct kho_completion *ret, int capacity)
 {
     int count = 0;
     lock(q);
+    if (shared_loop_is_polled(&q->loop) && !is_ready(q))
+        loop_receive(q);
+
     for (; count < capacity && q->event_count > 0; q->event_count--)
         ticket_take(q, first_ticket(&q->events), &ret[count++]);
     while (count < capacity && !queue_empty(&q->completed))
@@ -680,7 +837,8 @@ static int take_available(struct kho_queue *q, struct kho_completion *ret, int c
      * false. Reading it whenever nothing remains keeps a poller from spinning. */
     if (!is_ready(q) && !q->hosted) {
         eventfd_t written;
-        eventfd_read(q->ready_fd, &written);
+        if (q->ready_unread > 0 && eventfd_read(q->ready_fd, &written) == 0)
+            q->ready_unread -= written;
         q->ready_written = false;
     }
 
@@ -702,7 +860,7 @@ int kho_queue_take(struct kho_queue *q, struct kho_completion *ret_completions, 
         int count = take_available(q, ret_completions, capacity);
         if (count != 0 || timeout_ms == 0)
             return count;
-        poll(&(struct pollfd){.fd = q->ready_fd, .events = POLLIN}, 1, timeout_ms);
+        poll(&(struct pollfd){.fd = kho_queue_fd(q), .events = POLLIN}, 1, timeout_ms);
         if (timeout_ms > 0) {
             uint64_t now_ns = os_now().mono_ns;
             timeout_ms = now_ns < until_ns ? (int)((until_ns - now_ns + MS_NS - 1) / MS_NS) : 0;
@@ -716,9 +874,9 @@ int kho_queue_wait(struct kho_queue *q, uint64_t tag, int timeout_ms,
     if (!usable(q))
         return KHO_ECLOSED;
 
-    uint64_t until_ns = timeout_ms > 0 ? os_now().mono_ns + (uint64_t)timeout_ms * MS_NS : 0;
-    struct timespec until = {.tv_sec = (time_t)(until_ns / (1000 * MS_NS)),
-                             .tv_nsec = (long)(until_ns % (1000 * MS_NS))};
+    uint64_t until_ns = timeout_ms < 0 ? UINT64_MAX : 0;
+    if (timeout_ms > 0)
+        until_ns = os_now().mono_ns + (uint64_t)timeout_ms * MS_NS;
 
     int status = 0;
     lock(q);
@@ -729,8 +887,7 @@ int kho_queue_wait(struct kho_queue *q, uint64_t tag, int timeout_ms,
     if (ret_completion == NULL || ticket == NULL || !ticket->private || ticket->waiter != NULL ||
         ticket->state == TICKET_RESERVED || ticket->state == TICKET_COPYING)
         status = -EINVAL;
-    else if (ticket_is_announced(ticket) ||
-             ticket_await(q, ticket, timeout_ms >= 0 ? &until : NULL))
+    else if (ticket_is_announced(ticket) || ticket_await(q, ticket, until_ns))
         ticket_take(q, ticket, ret_completion);
     else
         status = -ETIMEDOUT;
@@ -754,6 +911,7 @@ static void queue_free(struct kho_queue *q)
     QUEUE_FOREACH_SAFE (link, &q->spare)
         os_release(&heap, KHO_CONTAINER_OF(link, struct ticket, link));
 
+    shared_loop_fini(&q->loop);
     if (q->wake_fd >= 0)
         close(q->wake_fd);
     if (q->ready_fd >= 0)
@@ -776,6 +934,15 @@ static int queue_start(struct kho_queue *q, const struct kho_options *options,
     /* A rate applies to one client, and makes calls outlast their deadlines. */
     q->is_relayed =
         resolved->relay != NULL && strcmp(resolved->relay, "off") != 0 && resolved->bulk_rate == 0;
+
+    /* An old libcurl may raise SIGPIPE, which only the queue's own thread is sure to block. */
+    q->lends_loop = !q->hosted && resolved->etcd == NULL;
+    if (resolved->polling && q->lends_loop && !q->is_relayed) {
+        int error = shared_loop_add_program(&q->loop, q->ready_fd);
+        if (error != 0)
+            return error;
+    }
+
     return q->is_relayed ? queue_relay_start(q, options, resolved)
                          : queue_thread_start(q, resolved);
 }
@@ -804,6 +971,7 @@ static int queue_open(const struct kho_options *options, bool hosted, struct kho
         queue_init(lists[i]);
     line_order_init(&q->line.order);
     line_order_init(&q->delete_line.order);
+    shared_loop_init(&q->loop, &q->thread.loop, &q->lock);
 
     q->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     q->ready_fd = q->wake_fd >= 0 ? eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK) : -1;

@@ -7,18 +7,24 @@
 
 #include <internal/api/client.h>
 
-int kho_queue_start(struct kho_queue *queue, const struct kho_request *request, uint64_t *ret_tag)
+static int start(struct kho_queue *queue, const struct kho_request *request, unsigned flags,
+                 uint64_t *ret_tag)
 {
     static atomic_uint_fast64_t requests_started;
     if (request == NULL || ret_tag == NULL)
         return -EINVAL;
     struct kho_request own = *request;
     own.tag = UINT64_C(1) << 63 | ++requests_started;
-    own.flags |= KHO_REQUEST_BLOCK | KHO_REQUEST_PRIVATE;
+    own.flags |= KHO_REQUEST_BLOCK | KHO_REQUEST_PRIVATE | flags;
     int status = kho_queue_submit(queue, &own);
     if (status == 0)
         *ret_tag = own.tag;
     return status;
+}
+
+int kho_queue_start(struct kho_queue *queue, const struct kho_request *request, uint64_t *ret_tag)
+{
+    return start(queue, request, 0, ret_tag);
 }
 
 /* Returns the first write that is in doubt, or else the first record that has failed, or NULL. */
@@ -64,7 +70,7 @@ int kho_queue_call(struct kho_queue *queue, const struct kho_request *request,
                    struct kho_completion *ret_completion)
 {
     uint64_t tag;
-    int status = kho_queue_start(queue, request, &tag);
+    int status = start(queue, request, KHO_REQUEST_WAIT, &tag);
     return status == 0 ? kho_queue_finish(queue, tag, ret_completion)
                        : fail(status, ret_completion);
 }

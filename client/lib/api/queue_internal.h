@@ -1,7 +1,8 @@
 /* queue_internal.h: the state of a completion queue, which its two halves share.
  *
  * queue.c has the public functions and everything that needs the lock. queue_thread.c has the
- * client's thread, which turns accepted tickets into calls of kho.h. */
+ * client's thread, which turns accepted tickets into calls of kho.h. While a caller has borrowed
+ * the loop (shared_loop.h), that caller is "the client's thread" in these files. */
 #ifndef KHO_CLIENT_LIB_API_QUEUE_INTERNAL_H
 #define KHO_CLIENT_LIB_API_QUEUE_INTERNAL_H
 
@@ -13,6 +14,7 @@
 #include "client/lib/api/queue_order.h"
 #include "client/lib/api/queue_ticket.h"
 #include "client/lib/base/options.h"
+#include "client/lib/io/shared_loop.h"
 
 /* A scan or a feed of the queue's own client. */
 struct open_scan {
@@ -39,6 +41,7 @@ struct queue_thread {
     uv_timer_t timer;       /* ends the tickets in `line` and `reserved` at their deadline */
     uv_timer_t burst_timer; /* ends the wait for a burst of requests */
     uv_timer_t pause_timer; /* ends the earliest pause in `paused` */
+    uv_timer_t wait_timer;  /* ends the poll of a caller whose wait has a timeout */
     struct kho *client;
     bool closing;
     bool has_lost_writes; /* a host relay may have left writes unfinished, which a flush must say */
@@ -54,6 +57,14 @@ struct line {
     struct line_order order;
 };
 
+/* What the submitter of a request does itself if it gets the loop. */
+enum caller_part {
+    CALLER_LEAVES, /* nothing */
+    CALLER_SENDS,  /* kho_queue_submit() sends the request */
+    CALLER_POLLS,  /* it does so too, and kho_queue_take() receives the responses */
+    CALLER_WAITS   /* kho_queue_wait() runs the loop until the request has ended */
+};
+
 struct kho_queue {
     /* These members are constant. */
     struct kho_heap heap;
@@ -62,7 +73,8 @@ struct kho_queue {
     int wake_fd;  /* an eventfd that wakes the client's thread */
     int ready_fd; /* the eventfd of kho_queue_fd */
 
-    bool hosted; /* see queue_open_hosted() */
+    bool hosted;     /* see queue_open_hosted() */
+    bool lends_loop; /* callers may run the loop */
 
     struct queue_relay *relay; /* NULL unless the queue was opened with the option relay */
     struct queue_thread thread;
@@ -87,10 +99,17 @@ struct kho_queue {
     struct queue events;    /* tickets that carry log events */
     struct queue spare;     /* tickets for reuse */
     size_t event_count, spare_count;
-    uint64_t expiry_ns;    /* when to look for expired tickets in the lines and `reserved` next */
-    size_t burst_expected; /* how many more requests must arrive to wake the client's thread */
+    uint64_t expiry_ns;      /* when to look for expired tickets in the lines and `reserved` next */
+    size_t burst_expected;   /* how many more requests must arrive to wake the client's thread */
+    struct shared_loop loop; /* says who may use `thread` */
+    enum caller_part caller_part; /* of the latest request */
+    size_t running_count;         /* the tickets in the state TICKET_ACCEPTED */
+    unsigned lone_requests_due;   /* how many must not overlap before callers get the loop */
     bool wake_wanted, wake_written;
+    bool wake_deferred; /* a ticket in `accepted` starts only once its caller waits for it */
     bool ready_written;
+    uint64_t ready_unread; /* the writes to `ready_fd` that have begun, and have not been read */
+    bool is_receiving; /* kho_queue_take() runs the loop, and takes the completions afterwards */
     bool shutting_down;
     bool closed; /* the client has closed, so no more tickets end */
 };
@@ -121,6 +140,9 @@ void queue_end_burst(struct kho_queue *q);
 /* Clears `is_relayed`, and raises the limit of the lines to `bytes_max`. The thread must collect
  * work next, because it was not woken for the tickets that have been accepted until now. */
 void queue_end_relaying(struct kho_queue *q, uint64_t bytes_max);
+/* In the queue's own thread, before each iteration of the loop: lends the loop for as long as the
+ * callers can do its work. Returns the mode for that iteration. */
+uv_run_mode queue_lend_loop(struct kho_queue *q);
 /* Reports that the client has closed. */
 void queue_publish_closed(struct kho_queue *q);
 
@@ -146,6 +168,10 @@ void queue_thread_adopt_scan(struct kho_queue *q, struct open_scan *open,
 void queue_thread_take_over(struct kho_queue *q, struct queue *tickets);
 /* In the client's thread: starts and cancels the tickets that are waiting for that. */
 void queue_thread_work(struct kho_queue *q);
+/* In a caller that has taken the loop: does the same, and sends the requests. */
+void queue_thread_send(struct kho_queue *q);
+/* In such a caller: runs one iteration of the loop, which blocks at most until `until_ns`. */
+void queue_thread_poll(struct kho_queue *q, uint64_t until_ns);
 /* In the client's thread: closes the scans and feeds with the numbers `first` to `first + more`. */
 void queue_thread_close_scans(struct kho_queue *q, uint64_t first, uint64_t more);
 /* Waits for the thread, which ends once the queue has been shut down and the client has closed. */

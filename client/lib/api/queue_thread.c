@@ -680,6 +680,15 @@ static void thread_publish(struct kho_queue *q)
                    kho_min(burst / BURST_REQUESTS_PER_MS, BURST_WAIT_MAX_MS), 0);
 }
 
+/* Publishes outside the client's steps. The step that this requests keeps the next poll from
+ * blocking, which would hold up a caller that runs the loop or waits to take it. */
+static void thread_publish_early(struct kho_queue *q)
+{
+    if (!queue_empty(&q->thread.ended))
+        net_request_step(&q->thread.client->net);
+    thread_publish(q);
+}
+
 static void on_delivered(struct kho *client, int status, void *arg)
 {
     (void)client;
@@ -699,6 +708,7 @@ static void thread_close_handles(struct queue_thread *thread)
     uv_close((uv_handle_t *)&thread->timer, NULL);
     uv_close((uv_handle_t *)&thread->burst_timer, NULL);
     uv_close((uv_handle_t *)&thread->pause_timer, NULL);
+    uv_close((uv_handle_t *)&thread->wait_timer, NULL);
 }
 
 static void on_closed(struct kho *client, int status, void *arg)
@@ -741,14 +751,43 @@ void queue_thread_work(struct kho_queue *q)
         kho_close(thread->client, on_closed, q);
     }
 
-    thread_publish(q);
+    thread_publish_early(q);
+}
+
+void queue_thread_send(struct kho_queue *q)
+{
+    /* Timers count from the loop's cached time, which has stood still while the loop was free. */
+    uv_update_time(&q->thread.loop);
+    queue_thread_work(q);
+    net_flush(&q->thread.client->net);
+}
+
+/* Before version 1.45, libuv runs the timers first, and its poll would still block. */
+static void on_wait_timer(uv_timer_t *timer)
+{
+    struct kho_queue *q = timer->data;
+    net_request_step(&q->thread.client->net);
+}
+
+void queue_thread_poll(struct kho_queue *q, uint64_t until_ns)
+{
+    struct queue_thread *thread = &q->thread;
+    bool has_timeout = until_ns != 0 && until_ns != UINT64_MAX;
+    if (has_timeout) {
+        uint64_t until_ms = until_ns / MS_NS + 1, now_ms = uv_now(&thread->loop);
+        uv_timer_start(&thread->wait_timer, on_wait_timer, until_ms - kho_min(until_ms, now_ms), 0);
+    }
+
+    uv_run(&thread->loop, until_ns != 0 ? UV_RUN_ONCE : UV_RUN_NOWAIT);
+    if (has_timeout)
+        uv_timer_stop(&thread->wait_timer);
 }
 
 static void on_pause_timer(uv_timer_t *timer)
 {
     struct kho_queue *q = timer->data;
     resolve_resume_due(&q->thread, os_now());
-    thread_publish(q);
+    thread_publish_early(q);
 }
 
 static void on_timer(uv_timer_t *timer)
@@ -772,11 +811,19 @@ static void on_wake(uv_poll_t *wake, int status, int events)
     queue_thread_work(q);
 }
 
+static void thread_run_until_closed(struct kho_queue *q)
+{
+    uv_run_mode mode = queue_lend_loop(q);
+    while (uv_loop_alive(&q->thread.loop)) {
+        uv_run(&q->thread.loop, mode);
+        mode = queue_lend_loop(q);
+    }
+}
+
 static void thread_run(void *arg)
 {
-    struct kho_queue *q = arg;
     pthread_setname_np(pthread_self(), "kho-client");
-    uv_run(&q->thread.loop, UV_RUN_DEFAULT);
+    thread_run_until_closed(arg);
 }
 
 void queue_thread_take_over(struct kho_queue *q, struct queue *tickets)
@@ -798,8 +845,8 @@ void queue_thread_take_over(struct kho_queue *q, struct queue *tickets)
         resolve_resume(ticket, now);
     }
 
-    queue_thread_work(q);
-    uv_run(&q->thread.loop, UV_RUN_DEFAULT);
+    queue_thread_send(q);
+    thread_run_until_closed(q);
 }
 
 /* Works like uv_loop_init(), but avoids the two cases in which libuv aborts the process: if no
@@ -858,8 +905,9 @@ int queue_thread_start(struct kho_queue *q, const struct client_options *options
     uv_timer_init(&thread->loop, &thread->timer);
     uv_timer_init(&thread->loop, &thread->burst_timer);
     uv_timer_init(&thread->loop, &thread->pause_timer);
-    thread->wake.data = thread->pause_timer.data = thread->timer.data = thread->burst_timer.data =
-        q;
+    uv_timer_init(&thread->loop, &thread->wait_timer);
+    thread->wake.data = thread->timer.data = thread->burst_timer.data = q;
+    thread->pause_timer.data = thread->wait_timer.data = q;
     uv_poll_start(&thread->wake, UV_READABLE, on_wake);
 
     error = async_open(&thread->loop, options, NULL, NULL, &thread->client);

@@ -20,8 +20,9 @@ enum {
     FLAGS_KNOWN = KHO_REQUEST_WITH_VALUES | KHO_REQUEST_BLOCK | KHO_REQUEST_PRIVATE |
                   KHO_REQUEST_KEPT_EXPIRY | KHO_REQUEST_ORDERED | KHO_REQUEST_REVERSE |
                   KHO_REQUEST_OBJECTS | KHO_REQUEST_HEADERS_ONLY | KHO_REQUEST_DISK_ORDER |
-                  KHO_REQUEST_RESOLVE | KHO_REQUEST_ACCEPT_ABSENT | REQUEST_OBJECT_RECORDS |
-                  REQUEST_HEADS_ONLY | REQUEST_GROUPS_ONLY | REQUEST_BORROW_VALUES,
+                  KHO_REQUEST_RESOLVE | KHO_REQUEST_ACCEPT_ABSENT | KHO_REQUEST_WAIT |
+                  REQUEST_OBJECT_RECORDS | REQUEST_HEADS_ONLY | REQUEST_GROUPS_ONLY |
+                  REQUEST_BORROW_VALUES,
     EXPIRY_LATE_MAX_S = 60,
     /* A period in a larger unit than seconds, or a small number of nanoseconds, is below this. */
     PERIOD_MIN_S = 86400
@@ -150,6 +151,9 @@ int ticket_check(const struct kho_request *request, uint64_t *ret_cost)
         request->operation == KHO_OP_EVENT || request->operation > KHO_OP_USAGE ||
         (request->flags & ~(unsigned)FLAGS_KNOWN) != 0 ||
         !reserved_is_zero(request->reserved, KHO_COUNT_OF(request->reserved)))
+        return -EINVAL;
+
+    if ((request->flags & KHO_REQUEST_WAIT) != 0 && (request->flags & KHO_REQUEST_PRIVATE) == 0)
         return -EINVAL;
 
     bool group = request->operation == KHO_OP_LIST_GROUP;

@@ -37,6 +37,7 @@ struct client_options {
     struct kho_lane lane;
     const char *zone;
     const char *relay;         /* for a completion queue */
+    bool polling;              /* likewise */
     const struct certs *certs; /* for the driver; NULL if the client has no certificate */
     /* The client's keys, or NULL. They are borrowed until client_set_crypto() replaces them. */
     const struct crypto *crypto;

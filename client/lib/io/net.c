@@ -830,6 +830,13 @@ static bool net_step(struct net *net, bool after_poll)
     return true;
 }
 
+void net_flush(struct net *net)
+{
+    net_step(net, false);
+    if (net->step_due && !net->closing)
+        uv_idle_start(&net->idle, on_idle);
+}
+
 /* --- Starting and closing --------------------------------------------------------------------- */
 
 static void on_hook_closed(uv_handle_t *handle)

@@ -73,6 +73,9 @@ static inline void net_request_step(struct net *net)
 {
     net->step_due = true;
 }
+/* Runs a requested step now, between two iterations of the loop. The next iteration can then wait
+ * for the responses at once. */
+void net_flush(struct net *net);
 /* Closes everything that is open, without reporting it to the core. `closed` runs when libuv has
  * released all handles. The caller may then call net_fini(). */
 void net_close(struct net *net, void (*closed)(void *owner));

@@ -56,6 +56,26 @@ int os_thread_create(uv_thread_t *ret_thread, uv_thread_cb run, void *arg)
     return error;
 }
 
+bool os_stack_has_room(size_t bytes)
+{
+    /* For the main thread, finding the bounds means reading a file, so they are kept. */
+    static _Thread_local struct {
+        bool is_known;
+        void *lowest;
+        size_t size;
+    } stack;
+
+    pthread_attr_t attributes;
+    if (!stack.is_known && pthread_getattr_np(pthread_self(), &attributes) == 0) {
+        pthread_attr_getstack(&attributes, &stack.lowest, &stack.size);
+        pthread_attr_destroy(&attributes);
+    }
+    stack.is_known = true;
+
+    uintptr_t left = (uintptr_t)__builtin_frame_address(0) - (uintptr_t)stack.lowest;
+    return left >= bytes && left <= stack.size;
+}
+
 static atomic_uint forks;
 
 static void forks_child(void)

@@ -20,6 +20,10 @@ struct kho_now os_now(void);
  * or -errno, which is -EAGAIN at the limit on threads. */
 int os_thread_create(uv_thread_t *ret_thread, uv_thread_cb run, void *arg);
 
+/* Returns true if the calling thread has at least this many bytes of stack left. That is unknown,
+ * and the result is false, on the stack of a coroutine or of a signal handler. */
+bool os_stack_has_room(size_t bytes);
+
 /* Starts counting forks, so that os_forks() changes in each child process. A client can then detect
  * a fork without a system call per operation. Returns 0 or -ENOMEM. */
 int os_forks_watch(void);

@@ -35,6 +35,10 @@ def test_writes_that_other_threads_cancel_report_their_true_outcomes(run_story):
     run_story("cancel")
 
 
+def test_calls_are_exact_while_the_loop_changes_hands_and_signals_arrive(run_story):
+    run_story("handover")
+
+
 @pytest.mark.parametrize("client_mode", ["relayed"], indirect=True)
 def test_writes_that_resolve_themselves_are_exact_while_the_host_relay_is_killed(run_story):
     run_story("increment")

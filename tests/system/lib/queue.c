@@ -1,9 +1,10 @@
 /* queue.c: the parts of queue_test.py that call libkho.
  *
- *   system_queue SEEDS scan|backpressure|cancel|increment NODE-PID...
+ *   system_queue SEEDS scan|backpressure|cancel|increment|handover NODE-PID...
  *
  * Each story creates a collection with its own name. A failed check ends the program with 1. */
 #include <malloc.h>
+#include <poll.h>
 #include <pthread.h>
 #include <signal.h>
 #include <stdatomic.h>
@@ -307,6 +308,117 @@ static void story_increment(struct kho_blocking *client)
     printf("%llu increments, %d kills\n", (unsigned long long)increments.total, KILLS);
 }
 
+/* --- The loop changes hands between callers and the queue's thread ---------------------------- */
+
+enum { HANDOVER_THREADS = 3, HANDOVER_ROUNDS = 300 };
+
+static struct kho_queue *handover_queue;
+static atomic_int handover_threads_ended;
+
+static void on_signal(int number)
+{
+    (void)number;
+}
+
+/* Makes a call as an event loop does, which is sometimes too busy to poll. */
+static void call_polled(struct kho_request request, bool is_busy, struct kho_completion *ret)
+{
+    struct pollfd ready = {.fd = kho_queue_fd(handover_queue), .events = POLLIN};
+    request.tag = 1;
+    CHECK(kho_queue_submit(handover_queue, &request) == 0);
+    if (is_busy)
+        usleep(15000);
+
+    for (*ret = (struct kho_completion){0}; ret->tag == 0;) {
+        kho_completions_release(ret, 1);
+        if (poll(&ready, 1, -1) == 1)
+            CHECK(kho_queue_take(handover_queue, ret, 1, 0) >= 0);
+    }
+}
+
+/* Writes a key of its own, and reads it back. Its pauses make the threads' calls overlap only now
+ * and then. Thread 0 polls, and the others block. */
+static void *handover_thread(void *arg)
+{
+    const uint64_t number = (uintptr_t)arg;
+    struct kho_random random;
+    kho_random_init(&random, number + 1);
+
+    for (size_t round = 1; round <= HANDOVER_ROUNDS; round++) {
+        size_t len = round % 50 == 0 ? VALUE_MAX - round : round;
+        for (int reads = 0; reads < 2; reads++) {
+            struct kho_item item = item_of(&number, reads ? 0 : len);
+            struct kho_completion done;
+            const struct kho_request request = {.operation = reads ? KHO_OP_GET : KHO_OP_PUT,
+                                                .collection = collection,
+                                                .items = &item,
+                                                .count = 1};
+            if (number == 0)
+                call_polled(request, round % 100 == 0, &done);
+            else
+                kho_queue_call(handover_queue, &request, &done);
+
+            CHECK(done.status == 0 && done.count == 1);
+            CHECK(!reads || (done.records[0].value_len == len &&
+                             memcmp(done.records[0].value, value, len) == 0));
+            kho_completions_release(&done, 1);
+        }
+        usleep((unsigned)kho_random_below(&random, 4000));
+    }
+    handover_threads_ended++;
+    return NULL;
+}
+
+static uint64_t retained_bytes(void)
+{
+    struct kho_completion done;
+    uint64_t bytes = 0;
+    const struct kho_request request = {.operation = KHO_OP_COUNTERS};
+    CHECK(kho_queue_call(handover_queue, &request, &done) == 0);
+    for (size_t i = 0; i < done.count; i++)
+        if (strcmp(done.counters[i].name, "retained_bytes") == 0)
+            bytes = done.counters[i].value;
+    kho_completions_release(&done, 1);
+    return bytes;
+}
+
+/* Signals interrupt the threads all the time. The last write then leaves a lagging replica to the
+ * queue's thread. */
+static void story_handover(struct kho_options *options)
+{
+    pthread_t threads[HANDOVER_THREADS];
+    sigaction(SIGUSR1, &(struct sigaction){.sa_handler = on_signal}, NULL);
+    kho_options_set(options, "polling", "on");
+    CHECK(kho_queue_open(options, &handover_queue) == 0);
+
+    for (uintptr_t i = 0; i < HANDOVER_THREADS; i++)
+        CHECK(pthread_create(&threads[i], NULL, handover_thread, (void *)i) == 0);
+    for (unsigned i = 0; handover_threads_ended == 0; i++) {
+        pthread_kill(threads[i % HANDOVER_THREADS], SIGUSR1);
+        usleep(3000);
+    }
+    for (int i = 0; i < HANDOVER_THREADS; i++)
+        pthread_join(threads[i], NULL);
+
+    /* The value exceeds the socket's buffers, so somebody must go on sending it. */
+    static uint8_t large[KHO_VALUE_MAX];
+    struct kho_random random;
+    kho_random_init(&random, 3);
+    for (size_t at = 0; at < sizeof large; at += 8)
+        kho_store64(large + at, kho_random_next(&random));
+    const struct kho_item item = {
+        .key = "large", .key_len = 5, .value = large, .value_len = sizeof large};
+    const struct kho_request put = {
+        .operation = KHO_OP_PUT, .collection = collection, .items = &item, .count = 1};
+
+    kill(atoi(node_pids[0]), SIGSTOP);
+    CHECK(kho_queue_call(handover_queue, &put, NULL) == 0 && retained_bytes() > 0);
+    kill(atoi(node_pids[0]), SIGCONT);
+    while (retained_bytes() > 0)
+        usleep(200000);
+    kho_queue_destroy(handover_queue);
+}
+
 /* Creates the story's collection with a quota that no story reaches, and checks that it is set. */
 static void create_collection(struct kho_blocking *client)
 {
@@ -330,8 +442,9 @@ int main(int argc, char **argv)
     struct kho_blocking *client;
     struct kho_random random;
     if (argc < 4) {
-        fprintf(stderr,
-                "usage: system_queue SEEDS scan|backpressure|cancel|increment NODE-PID...\n");
+        fprintf(
+            stderr,
+            "usage: system_queue SEEDS scan|backpressure|cancel|increment|handover NODE-PID...\n");
         return 2;
     }
     collection = argv[2];
@@ -353,6 +466,8 @@ int main(int argc, char **argv)
         story_backpressure(options);
     else if (strcmp(collection, "increment") == 0)
         story_increment(client);
+    else if (strcmp(collection, "handover") == 0)
+        story_handover(options);
     else
         story_cancel(client, options);
     kho_blocking_close(client);

@@ -430,7 +430,7 @@ static void call_launch(struct relayed_call *call)
     request->deadline_ms = (uint32_t)kho_min(left_ns / MS_NS + 1, KHO_DEADLINE_MAX_MS);
     request->tag = (uintptr_t)call;
     request->scan = scan_number(worker, request->scan);
-    request->flags &= ~(unsigned)(KHO_REQUEST_BLOCK | KHO_REQUEST_PRIVATE);
+    request->flags &= ~(unsigned)(KHO_REQUEST_BLOCK | KHO_REQUEST_PRIVATE | KHO_REQUEST_WAIT);
     request->flags |= REQUEST_BORROW_VALUES;
 
     /* The queue has no limit of its own, so no request waits for room. */

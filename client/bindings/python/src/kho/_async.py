@@ -3,7 +3,8 @@
 The event loop watches the queue's file descriptor. If it is readable, the
 dispatcher takes a batch of completions and resumes their tasks. The calls that
 these tasks make next are submitted in one burst, which wakes libkho's thread
-less often and fills its messages. Only calls on objects use Python threads.
+less often and fills its messages. A lone read needs no other thread at all,
+because of the option polling. Only calls on objects use Python threads.
 """
 
 import asyncio
@@ -31,7 +32,7 @@ from ._errors import Error
 from ._native import CData, ffi, library
 from ._objects import BufferingReader, Handle, ObjectWriter
 from ._pages import FeedPager, Pager, RecordPager
-from ._queue import Option, event_logger, open_queue
+from ._queue import Option, event_logger, lends_loop, open_queue
 from ._sync import Client
 from ._types import OMITTED, Data, FeedPage, ObjectInfo, Omitted, Record
 
@@ -54,6 +55,8 @@ async def connect_async(
         async with await kho.connect_async("127.0.0.1:7701") as client:
             await client.put("notes", "greeting", "xin chào")
     """
+    if lends_loop():
+        options.setdefault("polling", "on")
     queue = open_queue(cluster, options)
     deadline_ms = options.get("deadline_ms") or _DEADLINE_MS
     client = AsyncClient(queue, int(str(deadline_ms)) / 1000)
@@ -161,8 +164,8 @@ class _Dispatcher:
 
     def _dispatch(self) -> None:
         lib = library()
-        completions = ffi.new(native.COMPLETIONS, _COMPLETIONS_MAX)
-        count = _COMPLETIONS_MAX
+        count = min(len(self.waiters) + 1, _COMPLETIONS_MAX)
+        completions = ffi.new(native.COMPLETIONS, count)
         try:
             count = lib.kho_queue_take(self.queue, completions, count, 0)
             if count != native.ECLOSED:

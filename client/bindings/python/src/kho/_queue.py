@@ -24,6 +24,17 @@ _LEVELS = {
 }
 
 
+@functools.cache
+def lends_loop() -> bool:
+    """Return whether libkho knows the option polling, and REQUEST_WAIT.
+
+    The system's libkho may be upgraded later than this package.
+    """
+    lib = library()
+    with ffi.gc(lib.kho_options_create(), lib.kho_options_destroy) as handle:
+        return bool(lib.kho_options_set(handle, b"polling", b"on") == 0)
+
+
 def open_queue(cluster: str | None, options: Mapping[str, Option]) -> CData:
     """Create a queue, which starts to connect."""
     lib = library()

@@ -22,7 +22,7 @@ from ._errors import Error, InDoubtError
 from ._native import CData, ffi, library
 from ._objects import Handle, ObjectReader, ObjectWriter
 from ._pages import FeedPager, Pager, RecordPager
-from ._queue import Option, event_logger, open_queue
+from ._queue import Option, event_logger, lends_loop, open_queue
 from ._types import (
     OMITTED,
     Collection,
@@ -724,10 +724,11 @@ class Feed(_Iterator[FeedPage]):
 def _execute(queue: CData | None, call: calls.Call[T]) -> None:
     """Run a call. Even if this raises, no completion stays outstanding."""
     lib = library()
+    flags = native.REQUEST_PRIVATE | native.REQUEST_WAIT * lends_loop()
     completion = ffi.new(native.COMPLETIONS, 1)
     try:
         # A call that has waited for room must be submitted again.
-        while call.submit(queue, native.REQUEST_PRIVATE):
+        while call.submit(queue, flags):
             # Python runs signal handlers only between calls into C, so wait in
             # slices.
             status = -errno.ETIMEDOUT

@@ -34,12 +34,14 @@ enum { TAGS = 1000, TAG_SYNC = TAGS + 1, PATIENCE_MS = 60000 };
 
 static int seed;
 static struct kho_queue *queue;
-static pid_t host_relay; /* or 0 */
+static pid_t host_relay;    /* or 0 */
+static const char *polling; /* the value of that option */
 static const uint8_t value[OVERSIZED];
 
 /* --- The heap --------------------------------------------------------------------------------- */
 
 static atomic_long heap_count;
+static _Thread_local long own_allocations;
 /* These affect only the thread that sets them, and only once. */
 static _Thread_local int allocations_until_failure;
 static _Thread_local void (*while_copying)(void);
@@ -55,6 +57,7 @@ static inline void *heap_allocate(size_t size, void *arg)
         action();
     }
     heap_count++;
+    own_allocations++;
     return malloc(size);
 }
 
@@ -98,6 +101,7 @@ static inline int setup(void **state)
     kho_options_set(options, "unavailable_after_ms", *state != NULL ? "1" : "86400000");
     kho_options_set(options, "inflight_bytes_max", "100000");
     kho_options_set(options, "relay", getenv("KHO_TEST_RELAY"));
+    kho_options_set(options, "polling", polling);
     kho_options_set_heap(options, &(struct kho_heap){heap_allocate, heap_release, NULL});
     int error = kho_queue_open(options, &queue);
     kho_options_destroy(options);

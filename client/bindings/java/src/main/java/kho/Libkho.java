@@ -79,7 +79,7 @@ final class Libkho {
         static final int KEEP_DELETES_S = 96, QUOTA_BYTES = 104, UNAUDITED = 112;
         static final int PART = 100, PARTS = 102, COMPRESSION = 116, ACTOR = 120, SIZE = 160;
         static final int FLAG_WITH_VALUES = 1, FLAG_BLOCK = 2, FLAG_PRIVATE = 4, FLAG_KEPT_EXPIRY = 8;
-        static final int FLAG_OBJECTS = 256, FLAG_RESOLVE = 512, FLAG_ACCEPT_ABSENT = 1024;
+        static final int FLAG_OBJECTS = 256, FLAG_RESOLVE = 512, FLAG_ACCEPT_ABSENT = 1024, FLAG_WAIT = 2048;
         static final int FLAG_DISK_ORDER = 32, FLAG_ORDERED = 64, FLAG_REVERSE = 128;
     }
 

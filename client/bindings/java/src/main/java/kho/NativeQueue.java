@@ -48,6 +48,7 @@ final class NativeQueue {
     final ObjectThreads objectThreads = new ObjectThreads();
 
     private final long queue;
+    private final int waitFlag = findWaitFlag();
     private final AtomicInteger references = new AtomicInteger(1);
     private final AtomicLong lastId = new AtomicLong();
     private final Map<Long, Pending<?>> pending = new ConcurrentHashMap<>();
@@ -55,6 +56,18 @@ final class NativeQueue {
 
     private NativeQueue(long queue) {
         this.queue = queue;
+    }
+
+    /** Returns FLAG_WAIT, or 0 if the system's libkho has yet to be upgraded. It came with the option polling. */
+    private static int findWaitFlag() {
+        long options = Libkho.kho_options_create();
+        try {
+            int status = Libkho.kho_options_set(options, CMemory.encode("polling", "an option's name"),
+                    CMemory.encode("on", "the option polling"));
+            return status == 0 ? CRequest.FLAG_WAIT : 0;
+        } finally {
+            Libkho.kho_options_destroy(options);
+        }
     }
 
     /** Creates a queue, which starts to connect. */
@@ -140,11 +153,12 @@ final class NativeQueue {
         try {
             long tag = nextId();
             long startNs = System.nanoTime();
+            int flags = CRequest.FLAG_PRIVATE | (Thread.currentThread().isVirtual() ? 0 : waitFlag);
             completion = CMemory.allocate(CCompletion.SIZE);
             for (int remainingMs = deadlineMs; ; remainingMs = remaining(deadlineMs, startNs)) {
                 int status = Thread.currentThread().isInterrupted()
                         ? Libkho.ECANCELED
-                        : submit(request, tag, CRequest.FLAG_PRIVATE, remainingMs);
+                        : submit(request, tag, flags, remainingMs);
                 if (status < 0) {
                     Libkho.kho_queue_cancel(queue, tag); // Frees the room that may be reserved.
                     throw request.error(status, null);
