@@ -498,7 +498,7 @@ static int send_begin(struct tls *tls, size_t len)
     return output_reserve(tls, len + records * RECORD_OVERHEAD) != NULL ? 0 : tls->error;
 }
 
-static int encrypt(struct tls *tls, const uint8_t *plain, size_t len)
+static int records_write(struct tls *tls, const uint8_t *plain, size_t len)
 {
     size_t written;
     if (SSL_write_ex(tls->ssl, plain, len, &written) != 1)
@@ -510,13 +510,14 @@ static int encrypt(struct tls *tls, const uint8_t *plain, size_t len)
 int tls_send(struct tls *tls, const uint8_t *plain, size_t len)
 {
     int error = send_begin(tls, len);
-    return error != 0 || len == 0 ? error : encrypt(tls, plain, len);
+    return error != 0 || len == 0 ? error : records_write(tls, plain, len);
 }
 
 int tls_send_parts(struct tls *tls, const uint8_t *const *parts, size_t len)
 {
     int error = send_begin(tls, len);
     for (size_t at = 0; at < len && error == 0; at += TLS_RECORD_BYTES)
-        error = encrypt(tls, parts[at / TLS_RECORD_BYTES], kho_min(len - at, TLS_RECORD_BYTES));
+        error =
+            records_write(tls, parts[at / TLS_RECORD_BYTES], kho_min(len - at, TLS_RECORD_BYTES));
     return error;
 }
