@@ -18,6 +18,7 @@ struct shard_env {
     /* The part of memory_bytes used by large values being read or written. */
     uint64_t transient_bytes;
     struct kho_random random;
+    struct key_orders *key_orders; /* see key_order.h; NULL until a range has been listed */
     void (*advise_huge_pages)(void *memory, size_t bytes); /* see shard_options */
     void (*process_stats)(uint64_t *stats);                /* see shard_options */
 };

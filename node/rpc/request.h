@@ -47,9 +47,10 @@ struct request {
     /* LIST, CHANGES, DIGEST: the range. partition_from and the fingerprint are the cursor. */
     struct wire_list_request query;
     uint32_t page_bytes, page_entries;
-    uint32_t page_batches; /* CHANGES: the number of batches listed in this page */
-    uint64_t last_high;    /* LIST of a group: the highest fingerprint_high in the group */
-    uint64_t after;        /* CHANGES: only versions with a higher counter are listed */
+    uint32_t page_batches;       /* CHANGES: the number of batches listed in this page */
+    uint64_t last_high;          /* LIST of a group: the highest fingerprint_high in the group */
+    struct range_listing *range; /* LIST of a group's range: its state, within `body` */
+    uint64_t after;              /* CHANGES: only versions with a higher counter are listed */
     /* READ: an accepted entry is in an audited collection. LIST, CHANGES: an audited run has begun.
      */
     bool audited;

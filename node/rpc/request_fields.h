@@ -4,6 +4,7 @@
 #ifndef KHO_NODE_RPC_REQUEST_FIELDS_H
 #define KHO_NODE_RPC_REQUEST_FIELDS_H
 
+#include <internal/proto/key_range.h>
 #include <internal/proto/wire.h>
 
 /* Byte offsets in the bodies of LIST, MAP_PUSH and ERASE. */
@@ -11,12 +12,15 @@ enum { LIST_AT_MODE = 13, LIST_AT_BRIEF = 14, LIST_AT_RESERVED = 28 };
 enum { PUSH_AT_EPOCH = 0, PUSH_AT_HASH = 8, PUSH_AT_COMMIT = 16, PUSH_AT_RESERVED = 17 };
 enum { ERASE_AT_KIND = 0, ERASE_AT_NOW = 1 };
 
-/* Returns true if a LIST has zeros in its reserved fields, and a `brief` that its mode allows. */
+/* Returns true if a LIST has zeros in its reserved fields, and its mode allows its `brief` and its
+ * `sort`. */
 static inline bool list_request_fields_valid(const uint8_t *body)
 {
     uint8_t mode = body[LIST_AT_MODE];
     bool may_be_brief = mode == KHO_LIST_RECORDS || mode == KHO_LIST_GROUP;
-    uint16_t brief = kho_load16(body + LIST_AT_BRIEF); /* includes the reserved byte after it */
+    uint8_t brief = body[LIST_AT_BRIEF];
+    if (body[WIRE_LIST_AT_SORT] != KEY_SORT_NONE && mode != KHO_LIST_GROUP)
+        return false;
     return (brief == 0 || (brief == 1 && may_be_brief)) && kho_load32(body + LIST_AT_RESERVED) == 0;
 }
 

@@ -37,6 +37,7 @@
 #include "node/server/data/handle_list.h"
 #include "node/server/data/handle_probe.h"
 #include "node/server/data/handle_promise.h"
+#include "node/server/data/handle_range.h"
 #include "node/server/data/handle_read.h"
 #include "node/server/data/handle_stream.h"
 #include "node/server/data/handle_write.h"
@@ -221,9 +222,10 @@ static enum frame_result call_handler(struct conn *conn, const struct wire_heade
     case WIRE_READ:
         return handle_read(conn, header, body, len);
     case WIRE_LIST:
-        if (len >= WIRE_LIST_REQUEST && body[LIST_AT_MODE] == KHO_LIST_GROUP)
-            return handle_group(conn, header, body, len);
-        return handle_list(conn, header, body, len);
+        if (len < WIRE_LIST_REQUEST || body[LIST_AT_MODE] != KHO_LIST_GROUP)
+            return handle_list(conn, header, body, len);
+        return body[WIRE_LIST_AT_SORT] != KEY_SORT_NONE ? handle_range(conn, header, body, len)
+                                                        : handle_group(conn, header, body, len);
     case WIRE_CHANGES:
         return handle_changes(conn, header, body, len);
     case WIRE_STREAM:
@@ -494,6 +496,8 @@ static enum coroutine_result call_coroutine(struct request *request)
     case WIRE_READ:
         return handle_read_run(request);
     case WIRE_LIST:
+        if (request->range != NULL)
+            return handle_range_run(request);
         return request->query.mode == KHO_LIST_GROUP ? handle_group_run(request)
                                                      : handle_list_run(request);
     case WIRE_CHANGES:

@@ -10,6 +10,7 @@
 
 #include "tests/fuzz/lib/fuzz.h"
 
+#include <internal/proto/key_range.h>
 #include <lz4.h>
 
 #include "tests/lib/node/server_rig.h"
@@ -354,6 +355,27 @@ static size_t seed_list_from_disk(uint8_t *to)
     return len + seed_list(to + len, KHO_LIST_FROM_DISK);
 }
 
+/* Lists a range of the group of a stored record. */
+static size_t seed_range(uint8_t *to, enum key_sort sort)
+{
+    static struct serving_frame f;
+    const struct wire_list_request list = {.collection = 1, .mode = KHO_LIST_GROUP, .limit = 10};
+    struct key_range range = {.sort = sort, .start = {1, "a"}, .end = {1, "z"}};
+    const char key[] = "key-1";
+    size_t len = seed_write(to, WIRE_WRITE, 0);
+    to[len++] = STEP_RUN_LOOP;
+    if (sort == KEY_SORT_PARTS)
+        key_range_of_part(&range, 1, 0, 1);
+
+    uint32_t name_at = WIRE_LIST_REQUEST + key_range_size(&range);
+    frame_begin(&f);
+    uint8_t *body = frame_add(&f, name_at + (uint32_t)strlen(key));
+    wire_list_request_encode(&list, body);
+    key_range_encode(&range, body, body + WIRE_LIST_REQUEST);
+    memcpy(body + name_at, key, strlen(key));
+    return len + seed_frame(to + len, &f, WIRE_LIST, 0);
+}
+
 static size_t seed_map(uint8_t *to, bool commit)
 {
     static struct serving_frame f;
@@ -474,6 +496,10 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
         return seed_zeros(to, WIRE_STAMP, 0, n - 24);
     case 26:
         return seed_zeros(to, WIRE_FLUSH, 0, 1);
+    case 27:
+    case 28:
+    case 29:
+        return seed_range(to, (enum key_sort)(KEY_SORT_ASCENDING + n - 27));
     default:
         return 0;
     }

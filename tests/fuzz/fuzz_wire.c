@@ -3,6 +3,7 @@
  * the code after that check is under test. */
 #include "tests/fuzz/lib/fuzz.h"
 
+#include <internal/proto/key_range.h>
 #include <internal/proto/map.h>
 #include <internal/proto/value_codec.h>
 #include <internal/proto/wire_codec.h>
@@ -171,7 +172,14 @@ static int request_entry(const struct wire_header *header, const uint8_t *from, 
         wire_list_request_decode(from, &request);
         wire_list_request_encode(&request, g_again);
         same(from, 14);
-        return WIRE_LIST_REQUEST;
+
+        struct key_range range;
+        if (!key_range_decode(from, from + WIRE_LIST_REQUEST, len - WIRE_LIST_REQUEST, &range))
+            return WIRE_LIST_REQUEST;
+        key_range_encode(&range, g_again, g_again + WIRE_LIST_REQUEST);
+        KHO_ASSERT(memcmp(from + WIRE_LIST_REQUEST, g_again + WIRE_LIST_REQUEST,
+                          key_range_size(&range)) == 0);
+        return WIRE_LIST_REQUEST + (int)key_range_size(&range);
     }
     case WIRE_CHANGES: {
         struct wire_changes_request request;

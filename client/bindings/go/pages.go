@@ -28,7 +28,7 @@ type ListOptions struct {
 	End       []byte // only the keys below this one are listed
 	After     []byte // the last key of an earlier listing, to continue it
 	Reverse   bool   // whether to list in descending order
-	Unordered bool   // list in hash order; in key order, the nodes read the whole group for every page
+	Unordered bool   // list in hash order; in key order, the nodes read the whole group for the first page
 }
 
 // A Listing iterates over the pages of a collection in hash order, or of a group in key order. It

@@ -10,6 +10,9 @@
  * The keys of an object are found in the group of its name. A listing is not a snapshot, so it may
  * have a chunk, but miss the marker or the head of its upload. A chunk therefore adds those too.
  *
+ * An object or a part of an erasure may have only a few keys of a large group. The replicas then
+ * list only the range with those keys, so that erasing the whole group takes linear time.
+ *
  * If a shard cannot list a group completely, this attempt asks it for no boundary. */
 #include "client/lib/erasure/erasure_call.h"
 
@@ -87,14 +90,41 @@ void erasure_group_request(struct erasure_shard *shard, const struct kho_receipt
                                       .body_len = WIRE_LIST_REQUEST + (uint32_t)group->key_len};
 }
 
+/* Sets the range to the keys that begin with an object's name, among which are all of its own. */
+static void range_of_object(struct key_range *range, const struct kho_receipt_key *name)
+{
+    range->sort = KEY_SORT_ASCENDING;
+    range->part_collection = 0;
+    key_bound_set(&range->start, name->key, name->key_len);
+    range->end = range->start;
+    range->end.bytes[range->end.len++] = 0xFF;
+}
+
+/* Restricts the shard's request for a group to its range. */
+static void request_add_range(struct erasure_shard *shard, const struct kho_receipt_key *group)
+{
+    uint8_t *rest = shard->body + WIRE_LIST_REQUEST;
+    key_range_encode(&shard->range, shard->body, rest);
+    memcpy(rest + key_range_size(&shard->range), group->key, group->key_len);
+    shard->request.body_len += key_range_size(&shard->range);
+    shard->has_progressed = false;
+}
+
 bool erasure_list_request(const struct erasure_call *call, struct erasure_shard *shard)
 {
-    for (; shard->listing < listing_count(&call->receipt->claim); shard->listing++) {
+    const struct receipt_claim *claim = &call->receipt->claim;
+
+    /* After an error, such as too many keys, further pages would change nothing. */
+    for (; call->error == 0 && shard->listing < listing_count(claim); shard->listing++) {
         const struct listing listing = listing_at(call->receipt, shard->listing);
         if (!shard_serves(call->receipt, shard, &listing))
             continue;
         erasure_group_request(shard, &listing.group, listing.collection, listing.partition,
                               shard->from, LIST_PAGE);
+        if (claim->objects && shard->range.sort == KEY_SORT_NONE)
+            range_of_object(&shard->range, listing.subject);
+        if (shard->range.sort != KEY_SORT_NONE)
+            request_add_range(shard, &listing.group);
         return true;
     }
     return false;
@@ -171,10 +201,27 @@ static bool list_record(struct client *client, struct erasure_call *call,
     return true;
 }
 
-static int list_entries(struct client *client, struct erasure_call *call, uint32_t number,
-                        const uint8_t *body, size_t len)
+/* Moves the shard's range behind a listed key. Returns false if the key is outside that range. */
+static bool range_advance(const struct erasure_call *call, struct erasure_shard *shard,
+                          const struct record *record)
 {
-    const struct listing listing = listing_at(call->receipt, number);
+    struct key_bound key;
+    if (shard->range.sort == KEY_SORT_NONE)
+        return true;
+
+    key_range_sort_key(&shard->range, call->receipt->claim.scheme.seed, record->key,
+                       record->key_len, &key);
+    if (key_range_place(&shard->range, key.bytes, key.len) != KEY_WITHIN)
+        return false;
+    key_range_pass(&shard->range, key.bytes, key.len);
+    shard->has_progressed = true;
+    return true;
+}
+
+static int list_entries(struct client *client, struct erasure_call *call,
+                        struct erasure_shard *shard, const uint8_t *body, size_t len)
+{
+    const struct listing listing = listing_at(call->receipt, shard->listing);
     for (size_t at = 0; at < len;) {
         struct wire_list_entry entry;
         struct record record;
@@ -187,7 +234,7 @@ static int list_entries(struct client *client, struct erasure_call *call, uint32
             return KHO_ENOTDELETED; /* the key is unreadable until a repair has run */
         if (entry.record_len > len - at ||
             record_decode_header(body + at, entry.record_len, &record) < 0 ||
-            !list_record(client, call, &listing, &record))
+            !range_advance(call, shard, &record) || !list_record(client, call, &listing, &record))
             return KHO_EMALFORMED;
         at += entry.record_len;
     }
@@ -205,16 +252,23 @@ void erasure_list_frame(struct client *client, struct erasure_call *call,
     } else {
         wire_list_header_decode(body, &shard->next);
         shard->answered = true;
-        shard->status = list_entries(client, call, shard->listing, body + WIRE_LIST_HEADER,
-                                     len - WIRE_LIST_HEADER);
+        shard->status =
+            list_entries(client, call, shard, body + WIRE_LIST_HEADER, len - WIRE_LIST_HEADER);
     }
 }
 
-void erasure_list_continue(struct erasure_shard *shard)
+void erasure_list_continue(const struct erasure_call *call, struct erasure_shard *shard)
 {
+    const struct receipt_claim *claim = &call->receipt->claim;
     if (shard->next.done) {
         shard->listing++;
         shard->from = (struct key_fingerprint){0};
+        shard->range.sort = KEY_SORT_NONE;
+    } else if (shard->range.sort != KEY_SORT_NONE) {
+        shard->status = shard->has_progressed ? 0 : KHO_EMALFORMED;
+    } else if (claim->parts > 1) {
+        /* The first page has shown that the group is present, even if this part has none of it. */
+        key_range_of_part(&shard->range, claim->scheme.collection, claim->part, claim->parts);
     } else if (key_fingerprint_compare(shard->next.next_fingerprint, shard->from) > 0) {
         shard->from = shard->next.next_fingerprint;
     } else {

@@ -5,6 +5,8 @@
  * signature; verify.c does that. */
 #include "client/lib/erasure/receipt.h"
 
+#include <internal/proto/key_range.h>
+
 #include <errno.h>
 
 #include <internal/proto/wire.h>
@@ -389,8 +391,8 @@ bool receipt_concerns(const struct receipt_claim *claim, const struct map_node *
 
 bool receipt_part_has_key(const struct receipt_claim *claim, const void *key, size_t key_len)
 {
-    struct key_hash hash = key_hash(claim->scheme.collection, key, key_len, claim->scheme.seed);
-    return ((hash.low >> 32) & (claim->parts - 1u)) == claim->part;
+    uint16_t bits = key_part_bits(claim->scheme.collection, key, key_len, claim->scheme.seed);
+    return (bits & (claim->parts - 1u)) == claim->part;
 }
 
 struct key_scheme receipt_scheme(const struct receipt_claim *claim, unsigned copy)

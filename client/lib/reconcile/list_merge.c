@@ -3,7 +3,8 @@
  * All shards are queried for the same range. Each returns the entries that it holds in (partition,
  * fingerprint) order, up to a position `next` of its own choice. The page ends at the smallest
  * `next`, because beyond it a missing entry does not prove that the replica lacks the key. Up to
- * that position, the responses are merged like sorted files.
+ * that position, the responses are merged like sorted files. The same rule holds for a range of a
+ * group, whose responses are in key order: its page ends with the earliest of their last keys.
  *
  * A listing needs a quorum of votes in each run, and its page ends before a run without one. It
  * normally queries only as many replicas as needed, reachable ones first. It queries one more
@@ -44,6 +45,7 @@ void merge_stop(struct client *client, struct merge *merge)
     merge->per_replica = NULL;
     merge->runs = NULL;
     merge->entries = NULL;
+    merge->last_key = NULL;
 
     merge->count = merge->shard_count = merge->shard_capacity = merge->run_count = 0;
     merge->record_bytes = 0;
@@ -252,10 +254,58 @@ static bool merge_next_key(struct merge *merge, const struct merge_run *run)
     return true;
 }
 
+/* Returns the header and the key of an item of a range, which merge_item_in_range() has checked. */
+static struct record merge_item_record(const struct merge_replica *replica, uint32_t index)
+{
+    const struct merge_item *item = &replica->items[index];
+    struct record record;
+    int len = record_decode_header(replica->records + item->record_offset, item->entry.record_len,
+                                   &record);
+    KHO_ASSERT(len >= 0);
+    return record;
+}
+
+static bool merge_is_behind_page(const struct merge *merge, struct record record)
+{
+    return merge->last_key != NULL && key_range_compare(merge->range, record.key, record.key_len,
+                                                        merge->last_key, merge->last_key_len) > 0;
+}
+
+static int merge_item_compare(const void *a, const void *b)
+{
+    return position_compare(merge_item_position(a), merge_item_position(b));
+}
+
+/* Ends the page of a range where its shortest response ends, and sorts the items that remain by
+ * their positions. */
+static void merge_cut_range(struct merge *merge)
+{
+    struct merge_replica *end = merge->per_replica + merge->shard_count;
+    for (const struct merge_replica *replica = merge->per_replica; replica < end; replica++) {
+        if (!replica->ended || replica->status != 0 || !replica->has_more)
+            continue;
+        struct record last = merge_item_record(replica, replica->count - 1);
+        if (!merge_is_behind_page(merge, last)) {
+            merge->last_key = last.key;
+            merge->last_key_len = last.key_len;
+        }
+    }
+
+    for (struct merge_replica *replica = merge->per_replica; replica < end; replica++) {
+        while (replica->count > 0 &&
+               merge_is_behind_page(merge, merge_item_record(replica, replica->count - 1)))
+            replica->count--;
+        if (replica->count > 0)
+            qsort(replica->items, replica->count, sizeof *replica->items, merge_item_compare);
+    }
+}
+
 /* Merges the responses for the first `runs` runs. Returns 0 or -ENOMEM. */
 static int merge_responses(struct client *client, struct merge *merge, uint32_t runs)
 {
     uint32_t max_entries = 0;
+    if (merge->range != NULL)
+        merge_cut_range(merge);
 
     /* The page ends where the shortest response ends. Beyond that, a missing entry does not prove
      * that a replica lacks the key. */
@@ -514,11 +564,29 @@ static bool merge_item_valid(const struct merge *merge, const struct merge_repli
     if (position_compare(position, merge->from) < 0 || position.partition >= merge->partition_to ||
         entry->version.counter < 1 || entry->version.counter > KHO_COUNTER_MAX)
         return false;
-    if (replica->count > 0 &&
+    if (merge->range == NULL && replica->count > 0 &&
         position_compare(position, merge_item_position(&replica->items[replica->count - 1])) <= 0)
         return false;
     return entry->state == WIRE_PRESENT || entry->state == WIRE_TOMBSTONE ||
            entry->state == WIRE_VALUE_UNKNOWN;
+}
+
+/* Returns true if the replica's next item, whose record is at `bytes`, is a key of the range that
+ * follows its previous one. The limits ensure that every key is kept. */
+static bool merge_item_in_range(const struct merge *merge, const struct merge_replica *replica,
+                                const uint8_t *bytes, size_t len)
+{
+    struct record record;
+    if (replica->count == merge->limit || len > KHO_RECORD_PREFIX_MAX ||
+        record_decode_header(bytes, len, &record) < 0 ||
+        key_range_place(merge->range, record.key, record.key_len) != KEY_WITHIN)
+        return false;
+    if (replica->count == 0)
+        return true;
+
+    struct record previous = merge_item_record(replica, replica->count - 1);
+    return key_range_compare(merge->range, record.key, record.key_len, previous.key,
+                             previous.key_len) > 0;
 }
 
 static int merge_decode_entries(struct client *client, struct merge_replica *replica,
@@ -550,6 +618,8 @@ static int merge_decode_entries(struct client *client, struct merge_replica *rep
         if (record_len > len || (record_len > 0 && !replica->sends_records) ||
             !merge_item_valid(merge, replica, &item))
             return KHO_EMALFORMED;
+        if (merge->range != NULL && !merge_item_in_range(merge, replica, body, record_len))
+            return KHO_EMALFORMED;
 
         if (record_len > 0) {
             int rc = merge_store_record(client, replica, &item, body);
@@ -566,6 +636,8 @@ static int merge_decode_entries(struct client *client, struct merge_replica *rep
 /* Returns true if the replica's `next` position is after merge->from and after its last entry. */
 static bool merge_progressed(const struct merge *merge, const struct merge_replica *replica)
 {
+    if (merge->range != NULL && replica->has_more && replica->count == 0)
+        return false;
     if (position_compare(replica->next, merge->from) <= 0 ||
         replica->next.partition > merge->partition_to)
         return false;
@@ -616,7 +688,8 @@ static void merge_frame(struct client *client, struct request *request,
     replica->suspect |= (header->flags & KHO_FRAME_SUSPECT) != 0;
     replica->unconfirmed |= (header->flags & KHO_FRAME_UNCONFIRMED) != 0;
     replica->damaged |= (header->flags & KHO_FRAME_DAMAGED) != 0;
-    if (page.done)
+    replica->has_more = !page.done;
+    if (page.done || replica->merge->range != NULL)
         replica->next = (struct position){replica->merge->partition_to, {0}};
     else
         replica->next = (struct position){page.next_partition, page.next_fingerprint};
@@ -650,7 +723,8 @@ static void merge_send(struct client *client, struct merge *merge, uint32_t inde
      * are worth sending even for one run with records. */
     uint32_t first = merge->from.partition;
     bool has_modes = merge->run_count > 1 || (merge->span > 0 && merge->runs[0].with_records);
-    uint32_t suffix_len = merge->group != NULL ? merge->group_len : 0;
+    uint32_t range_len = merge->range != NULL ? key_range_size(merge->range) : 0;
+    uint32_t suffix_len = merge->group != NULL ? range_len + merge->group_len : 0;
     suffix_len += has_modes ? merge->partition_to - first : 0;
     if (replica->body == NULL &&
         (replica->body = client_allocate_zeroed(client, WIRE_LIST_REQUEST + suffix_len)) == NULL)
@@ -681,8 +755,10 @@ static void merge_send(struct client *client, struct merge *merge, uint32_t inde
         .brief = merge->brief && replica->sends_records,
     };
     wire_list_request_encode(&query, replica->body);
+    if (merge->range != NULL)
+        key_range_encode(merge->range, replica->body, suffix);
     if (merge->group != NULL)
-        memcpy(suffix, merge->group, merge->group_len);
+        memcpy(suffix + range_len, merge->group, merge->group_len);
 
     replica->request = (struct request){
         .type = WIRE_LIST,
@@ -706,6 +782,7 @@ int merge_start(struct client *client, struct merge *merge, struct kho_now now)
 {
     KHO_ASSERT(!merge->active && merge->replicas <= REPLICA_INDEXES_MAX);
     KHO_ASSERT(merge->by_quorum ? merge->skip == 0 : merge->span == 0);
+    KHO_ASSERT(merge->range == NULL || (merge->group != NULL && merge->limit <= MERGE_KEYS_MAX));
     merge_stop(client, merge);
 
     if (merge_plan(client, merge)) {

@@ -8,6 +8,7 @@
 #define KHO_CLIENT_LIB_RECONCILE_LIST_MERGE_H
 
 #include <internal/base/quantities.h>
+#include <internal/proto/key_range.h>
 
 #include "client/lib/base/quorum.h"
 #include "client/lib/rpc/routing.h"
@@ -16,6 +17,8 @@
  * Further records must be fetched by fingerprint. */
 #define MERGE_RECORD_BYTES_MAX (8u << 20)
 #define MERGE_LIMIT_MAX        4096u
+/* With this many entries per replica, a merge keeps every key of a group. */
+#define MERGE_KEYS_MAX (MERGE_RECORD_BYTES_MAX / REPLICA_INDEXES_MAX / KHO_RECORD_PREFIX_MAX)
 /* A shard that has not served requests for this long is queried only if a quorum needs it. */
 #define MERGE_SILENCE_NS (100 * MS_NS)
 
@@ -65,6 +68,7 @@ struct merge_replica {
     int status;
     bool suspect, damaged, unconfirmed;
     struct position next; /* where this replica's page ends */
+    bool has_more;        /* with `range`: its page ends with its last item instead */
     struct merge_item *items;
     uint32_t count, capacity;
     uint8_t *records;
@@ -111,6 +115,10 @@ struct merge {
      * headers and keys of the records (KHO_LIST_GROUP). `with_records` must not be set. */
     const uint8_t *group;
     uint16_t group_len;
+    /* With `group`: NULL, or a borrowed range in ascending or descending order. The page then has
+     * the first keys of that range, and `limit` must not exceed MERGE_KEYS_MAX. `from` must be the
+     * group's first position. The entries are still merged in the order of their positions. */
+    const struct key_range *range;
     bool brief; /* `with_records` omits the values, and `group` all but heads (wire.h) */
     uint64_t deadline_ns;
     /* How long a response may make no progress (struct request). If it is not 0, a response that
@@ -126,6 +134,9 @@ struct merge {
     uint32_t count;
     /* Where the next page begins; its partition is partition_to if nothing is left. */
     struct position next;
+    /* With `range`, the page covers the keys up to this one instead, or all if it is NULL. */
+    const uint8_t *last_key;
+    uint16_t last_key_len;
     uint32_t run_count;
     struct merge_replica *per_replica; /* one per shard; the masks below cover those of `nodes` */
     replica_mask_t responded;          /* replicas whose responses were merged */

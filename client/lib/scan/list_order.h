@@ -1,7 +1,8 @@
 /* list_order.h: selects the keys of one page of a group's listing in key order.
  *
- * Nodes know no key order, so the listing offers every key of the group. The selection keeps the
- * first keys of the range, so its memory depends on the page's limit and not on the group. */
+ * The replicas list the range bit by bit, or if damage prevents that, the whole group. The
+ * selection keeps the first keys that are offered, so its memory depends on the page's limit and
+ * not on the group. */
 #ifndef KHO_CLIENT_LIB_SCAN_LIST_ORDER_H
 #define KHO_CLIENT_LIB_SCAN_LIST_ORDER_H
 
@@ -16,16 +17,9 @@ struct order_key {
     uint8_t bytes[];
 };
 
-/* A copy of one key of a struct kho_range. It does not apply if `len` is 0. */
-struct order_bound {
-    uint16_t len;
-    uint8_t bytes[KHO_KEY_MAX];
-};
-
 struct list_order {
-    struct order_bound start, end, after;
-    bool reverse;
-    bool truncated; /* the range has more keys than were selected */
+    struct key_range range; /* the part of the caller's range that has yet to be offered */
+    bool truncated;         /* the range has more keys than were selected */
     uint32_t limit, count;
     struct order_key *keys[]; /* the selected keys, in the order of the listing */
 };

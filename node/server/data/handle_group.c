@@ -36,21 +36,12 @@ static uint64_t restrict_range(struct wire_list_request *query, const struct key
     return last_high;
 }
 
-enum frame_result handle_group(struct conn *conn, const struct wire_header *header,
-                               const uint8_t *body, uint32_t len)
+bool group_begin(struct request *request, const uint8_t *group, uint32_t group_len,
+                 uint32_t state_bytes)
 {
-    struct access_policy policy = {0};
-    const uint8_t *group = body + WIRE_LIST_REQUEST;
-    uint32_t group_len = len - WIRE_LIST_REQUEST;
-    if (group_len > KHO_KEY_MAX || !list_request_fields_valid(body))
-        return FRAME_MALFORMED;
-
-    struct request *request = request_begin(conn, header);
-    if (request == NULL)
-        return backpressure_wait(conn, CONN_WAIT_POOL);
-
+    struct conn *conn = request->conn;
     struct wire_list_request *query = &request->query;
-    wire_list_request_decode(body, query);
+    struct access_policy policy = {0};
     int status = access_policy_load(server_of(conn), &policy, query->collection);
 
     /* A group's name is the part of a key before the first separator, so it cannot contain one. */
@@ -63,11 +54,12 @@ enum frame_result handle_group(struct conn *conn, const struct wire_header *head
     }
 
     /* The name is kept, because each stored key is compared with it (R12.7). */
-    if (status == 0 && !request_body_allocate_admitted(request, group_len))
+    uint32_t body_size = state_bytes > 0 ? KHO_KEY_MAX + state_bytes : group_len;
+    if (status == 0 && !request_body_allocate_admitted(request, body_size))
         status = -ENOMEM;
     if (status != 0) {
         coroutine_stop(request, status);
-        return FRAME_DONE;
+        return false;
     }
 
     memcpy(request->body, group, group_len);
@@ -77,6 +69,26 @@ enum frame_result handle_group(struct conn *conn, const struct wire_header *head
 
     auditing_group(request, &policy);
     coroutine_begin(request);
+    return true;
+}
+
+void *group_state(const struct request *request)
+{
+    return request->body + KHO_KEY_MAX;
+}
+
+enum frame_result handle_group(struct conn *conn, const struct wire_header *header,
+                               const uint8_t *body, uint32_t len)
+{
+    if (len - WIRE_LIST_REQUEST > KHO_KEY_MAX || !list_request_fields_valid(body))
+        return FRAME_MALFORMED;
+
+    struct request *request = request_begin(conn, header);
+    if (request == NULL)
+        return backpressure_wait(conn, CONN_WAIT_POOL);
+
+    wire_list_request_decode(body, &request->query);
+    (void)group_begin(request, body + WIRE_LIST_REQUEST, len - WIRE_LIST_REQUEST, 0);
     return FRAME_DONE;
 }
 
@@ -113,7 +125,7 @@ static void group_write(struct request *request, struct wire_list_entry entry,
     request->tally.entries++;
 }
 
-static bool in_group(const struct request *request, const struct record *record)
+bool group_has(const struct request *request, const struct record *record)
 {
     const struct map *map = store_map(request->conn->shared->store);
     uint16_t separator = map_key_scheme(map, request->query.collection).separator;
@@ -138,35 +150,45 @@ static void cursor_after(struct wire_list_request *cursor, const struct wire_lis
         cursor_end(cursor);
 }
 
+void group_write_record(struct request *request, const struct read_slot *slot)
+{
+    const struct wire_list_entry entry = {.partition = slot->read.partition,
+                                          .version = slot->read.record.version,
+                                          .fingerprint = slot->entry.fingerprint,
+                                          .state = slot->read.state};
+    group_write(request, entry, &slot->read.record);
+    request->page_entries++;
+}
+
+void group_write_unreadable(struct request *request, const struct read_slot *slot)
+{
+    /* The record may be of another group, so its entry has no fingerprint or version. */
+    const struct wire_list_entry entry = {.partition = slot->read.partition,
+                                          .state = WIRE_VALUE_UNKNOWN};
+    metrics_note_error(&request->tally, KHO_EDAMAGED);
+    group_write(request, entry, NULL);
+    request->page_entries = request->query.limit;
+}
+
 /* Handles a completed read. If that fills the page, the cursor moves back to this entry, and the
  * later reads are ignored. */
 static void group_deliver(struct request *request, const struct read_slot *slot)
 {
-    const struct store_read *read = &slot->read;
-
-    /* An unreadable record may be of another group, so its entry has no fingerprint or version, and
-     * it ends the listing. Marking the page as full discards the later reads. */
-    struct wire_list_entry entry = {.partition = read->partition, .state = WIRE_VALUE_UNKNOWN};
-    if (read->status != 0) {
-        metrics_note_error(&request->tally, KHO_EDAMAGED);
-        group_write(request, entry, NULL);
-        request->page_entries = request->query.limit;
+    if (slot->read.status != 0) {
+        group_write_unreadable(request, slot);
         request->done = true;
         cursor_end(&request->query);
-    } else if (read->state != WIRE_ABSENT && in_group(request, &read->record)) {
-        entry.fingerprint = slot->entry.fingerprint;
-        entry.version = read->record.version;
-        entry.state = read->state;
-        group_write(request, entry, &read->record);
-        if (++request->page_entries < request->query.limit)
+    } else if (slot->read.state != WIRE_ABSENT && group_has(request, &slot->read.record)) {
+        group_write_record(request, slot);
+        if (request->page_entries < request->query.limit)
             return;
         request->done = true;
-        cursor_after(&request->query, &entry);
+        cursor_after(&request->query, &slot->entry);
     }
 }
 
-/* Delivers completed reads in order. Returns 0, or -ENOMEM if a needed read lacked memory. */
-static int group_deliver_completed(struct request *request)
+int group_deliver_completed(struct request *request,
+                            void (*deliver)(struct request *, const struct read_slot *))
 {
     while (!queue_empty(&request->queued_slots)) {
         struct read_slot *slot =
@@ -177,14 +199,21 @@ static int group_deliver_completed(struct request *request)
         if (needed && slot->read.status == -ENOMEM)
             return -ENOMEM;
         if (needed)
-            group_deliver(request, slot);
+            deliver(request, slot);
         slot_end(slot);
     }
     return 0;
 }
 
-static enum coroutine_result group_finish(struct request *request)
+enum coroutine_result group_end(struct request *request, int status)
 {
+    if (status != 0) {
+        coroutine_stop(request, status);
+        return COROUTINE_DONE;
+    }
+    if (!queue_empty(&request->queued_slots))
+        return COROUTINE_BLOCKED;
+
     const struct wire_list_request *cursor = &request->query;
     struct wire_list_header header = {.next_partition = cursor->partition_from,
                                       .next_fingerprint = cursor->fingerprint,
@@ -205,8 +234,7 @@ static enum coroutine_result group_finish(struct request *request)
 
 /* --- Reading ---------------------------------------------------------------------------------- */
 
-/* Finds the next entry to read. Returns false if the page ends, and then sets the cursor. */
-static bool group_next(struct request *request, struct wire_list_entry *ret_entry)
+bool group_next(struct request *request, struct wire_list_entry *ret_entry)
 {
     struct wire_list_request *cursor = &request->query;
     if (cursor->partition_from >= cursor->partition_to ||
@@ -219,14 +247,14 @@ static bool group_next(struct request *request, struct wire_list_entry *ret_entr
     return true;
 }
 
-static bool group_read(struct request *request, const struct wire_list_entry *entry,
-                       enum coroutine_result *ret_why)
+struct read_slot *group_read(struct request *request, const struct wire_list_entry *entry,
+                             enum coroutine_result *ret_why)
 {
     struct server *server = server_of(request->conn);
     struct read_slot *slot = slot_begin(request, store_record_size_max(entry->record_len),
                                         KHO_RECORD_PREFIX_MAX, ret_why);
     if (slot == NULL)
-        return false;
+        return NULL;
 
     slot->entry = *entry;
     slot->read.collection = request->query.collection;
@@ -248,6 +276,20 @@ static bool group_read(struct request *request, const struct wire_list_entry *en
     conn_charge(request->conn, 1, 0);
     if (store_read(server->store, &slot->read, server->shared.now))
         slot_completed(slot);
+    return slot;
+}
+
+bool group_omits(const struct request *request, const struct wire_list_entry *entry)
+{
+    return request->query.brief && entry->record_len > HEAD_RECORD_MAX;
+}
+
+bool group_read_next(struct request *request, const struct wire_list_entry *entry,
+                     enum coroutine_result *ret_why)
+{
+    if (!group_omits(request, entry) && group_read(request, entry, ret_why) == NULL)
+        return false;
+    cursor_after(&request->query, entry);
     return true;
 }
 
@@ -255,7 +297,7 @@ enum coroutine_result handle_group_run(struct request *request)
 {
     struct server *server = server_of(request->conn);
     int status;
-    while ((status = group_deliver_completed(request)) == 0 && !request->done) {
+    while ((status = group_deliver_completed(request, group_deliver)) == 0 && !request->done) {
         struct wire_list_entry entry;
         enum coroutine_result why = COROUTINE_BLOCKED;
         if (server->work_units_left == 0)
@@ -263,20 +305,8 @@ enum coroutine_result handle_group_run(struct request *request)
         server->work_units_left--;
 
         request->done = !group_next(request, &entry);
-        if (request->done)
-            break;
-
-        /* A brief listing omits the chunks of objects, so it need not read a record that is too
-         * large for a head. */
-        bool is_chunk = request->query.brief && entry.record_len > HEAD_RECORD_MAX;
-        if (!is_chunk && !group_read(request, &entry, &why))
+        if (!request->done && !group_read_next(request, &entry, &why))
             return why;
-        cursor_after(&request->query, &entry);
     }
-
-    if (status != 0) {
-        coroutine_stop(request, status);
-        return COROUTINE_DONE;
-    }
-    return queue_empty(&request->queued_slots) ? group_finish(request) : COROUTINE_BLOCKED;
+    return group_end(request, status);
 }

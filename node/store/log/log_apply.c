@@ -6,6 +6,7 @@
  * retried later. Until then, no record from that key on is acknowledged or readable. */
 #include "node/store/log/log_apply.h"
 
+#include "node/base/key_order.h"
 #include "node/store/state/usage.h"
 
 static const uint64_t APPLY_RETRY_NS = 100000000ull;
@@ -38,10 +39,12 @@ bool log_apply_entry(struct log *log, const struct commit *c, const struct pendi
             log->shared->damaged_values--;
     }
 
-    /* The change feed finds recent writes here without scanning the index. */
-    if (put == 1)
+    /* The change feed and the listings of ranges find new writes without scanning the index. */
+    if (put == 1) {
         recent_add(&log->shared->recent, p->collection, p->partition, p->fingerprint,
                    p->version.counter);
+        key_orders_note_write(log->shared->env, p->collection, p->partition, p->fingerprint);
+    }
 
     /* The index has allocated what it needs, so the memory that the write had reserved is
      * returned. */

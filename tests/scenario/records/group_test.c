@@ -156,6 +156,88 @@ static void test_reads_little(void **state)
     story_end(s);
 }
 
+/* Lists the group "large" in pages of `limit` keys, which must be in order. Returns their number.
+ */
+static unsigned list_in_order(struct story *s, bool reverse, size_t limit)
+{
+    char after[32] = "";
+    unsigned count = 0;
+    for (bool done = false; !done;) {
+        const struct kho_range range = {
+            .after = after, .after_len = strlen(after), .reverse = reverse};
+        struct call_result r = {0};
+        story_await(
+            s, &r, submit_list_group(&r, s->client, "records", "large", &range, NULL, limit, 0, 0));
+        assert_int_equal(r.status, 0);
+        for (size_t i = 0; i < r.count; i++, count++) {
+            char key[sizeof after] = "";
+            memcpy(key, r.results[i].key, r.results[i].key_len);
+            assert_true(count == 0 || (reverse ? strcmp(key, after) < 0 : strcmp(key, after) > 0));
+            memcpy(after, key, sizeof key);
+        }
+        done = r.list_done != 0;
+        call_result_fini(&r);
+    }
+    return count;
+}
+
+/* The nodes read a group once for all of its pages, and a further page reads only its own records
+ * and those that were written meanwhile. */
+static void test_pages_read_group_once(void **state)
+{
+    (void)state;
+    struct story *s = begin('/');
+    fill(s);
+    uint64_t before = records_read(s);
+    assert_int_equal(list_in_order(s, false, 20), LARGE);
+    assert_int_equal(list_in_order(s, true, 20), LARGE);
+    assert_int_equal(list_in_order(s, true, LARGE), LARGE);
+    assert_in_range(records_read(s) - before, 3 * LARGE, 20 * LARGE);
+
+    story_put(s, "large/68a", "new");
+    assert_int_equal(story_write(s, s->client, CLIENT_DEL, "large/689", NULL, NULL, 0).status, 0);
+    before = records_read(s);
+    assert_int_equal(expect_page(s, "large", (struct kho_range){.start = "large/688"}, 3,
+                                 "large/688 large/68a large/69 "),
+                     0);
+    assert_in_range(records_read(s) - before, 3, 40);
+    story_end(s);
+}
+
+/* The responses of two replicas that lack different keys end at different places. A page has
+ * neither a gap nor a key that only a stale replica still has. */
+static void test_pages_of_stale_replicas(void **state)
+{
+    (void)state;
+    struct story *s = begin('/');
+    story_fill(s, "large/c", 8);
+    assert_int_equal(list_in_order(s, false, 3), 8);
+
+    node_kill(&s->nodes[0]);
+    story_fill(s, "large/a", 8);
+    for (char key[] = "large/c0"; key[7] < '7'; key[7]++)
+        assert_int_equal(story_write(s, s->client, CLIENT_DEL, key, NULL, NULL, 0).status, 0);
+    story_restart_client(s);
+    story_start(s, 0);
+    story_run_ms(s, 5000);
+
+    node_kill(&s->nodes[1]);
+    story_fill(s, "large/b", 8);
+    story_restart_client(s);
+    story_start(s, 1);
+    story_run_ms(s, 5000);
+    node_kill(&s->nodes[2]);
+
+    assert_int_equal(expect_page(s, "large", (struct kho_range){.start = "large/a6"}, 3,
+                                 "large/a6 large/a7 large/b0 "),
+                     0);
+    assert_int_equal(
+        expect_page(s, "large", (struct kho_range){.reverse = 1}, 2, "large/c7 large/b7 "), 0);
+    assert_int_equal(list_in_order(s, false, 2), 17);
+    assert_int_equal(list_in_order(s, true, 1), 17);
+    story_end(s);
+}
+
 /* Corrupts the value of the record "<prefix>0" on a node. */
 static void corrupt(struct story *s, unsigned node, const char *prefix)
 {
@@ -288,6 +370,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_complete),
         cmocka_unit_test(test_reads_little),
+        cmocka_unit_test(test_pages_read_group_once),
+        cmocka_unit_test(test_pages_of_stale_replicas),
         cmocka_unit_test(test_order_with_damage),
         cmocka_unit_test(test_one_damaged_replica),
         cmocka_unit_test(test_order_with_concurrent_delete),

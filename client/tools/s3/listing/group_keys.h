@@ -24,8 +24,7 @@ struct group_keys {
 
 /* Works like key_tables_acquire(), but sets *ret_slot to NULL if the caller must scan `keys`
  * instead. That is so if all keys with the prefix are in one group, and the gateway may list that
- * group but not the bucket. With `list`, a table is better: the nodes read a whole group per batch.
- */
+ * group but not the bucket. With `list`, a table serves all groups. */
 int group_keys_or_table(const struct group_keys *keys, struct key_tables *tables,
                         const struct kho_collection_info *bucket, struct key_slot **ret_slot);
 /* Works like key_table_scan() for the keys that have the prefix. `from` must be above the rows of

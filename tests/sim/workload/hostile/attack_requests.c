@@ -4,6 +4,7 @@
  * right that it needs. Even the answer that a key is absent needs one. A mutated request has no
  * known meaning, and only the checks of exchange() apply to it. */
 #include <internal/proto/block_codec.h>
+#include <internal/proto/key_range.h>
 
 #include "tests/sim/workload/hostile/hostile_internal.h"
 
@@ -177,6 +178,23 @@ static bool keys_response_check(struct hostile *h, const struct probe_attack *a,
 
 /* --- Other requests --------------------------------------------------------------------------- */
 
+/* Adds a range whose bounds may be keys of other groups, or parts of such keys. */
+static void group_range_add(struct hostile *h, struct probe_attack *a, uint8_t *request,
+                            uint32_t collection)
+{
+    struct key_range range = {.sort = (enum key_sort)(1 + rng_below(&h->rng, KEY_SORT_PARTS))};
+    struct key_bound *bounds[] = {&range.start, &range.end};
+    for (size_t i = 0; i < KHO_COUNT_OF(bounds); i++) {
+        struct target other;
+        hostile_locate(h, hostile_pick_key(h, collection), &other);
+        size_t len = hostile_one_in(h, 2) ? 0 : (size_t)rng_below(&h->rng, other.key.len + 1);
+        key_bound_set(bounds[i], other.key.bytes, len);
+    }
+    if (range.sort == KEY_SORT_PARTS)
+        key_range_of_part(&range, SECRET_COLLECTION, (uint16_t)rng_below(&h->rng, 2), 2);
+    key_range_encode(&range, request, body_extend(a, key_range_size(&range)));
+}
+
 /* Lists the group of some key. The cursor may lie anywhere, and the name may be empty or cut. */
 static void group_request_make(struct hostile *h, struct probe_attack *a)
 {
@@ -194,7 +212,10 @@ static void group_request_make(struct hostile *h, struct probe_attack *a)
     size_t len = key_placement_len(CLUSTER_SEPARATOR, target.key.bytes, target.key.len);
     if (hostile_one_in(h, 4))
         len = (size_t)rng_below(&h->rng, len + 1);
-    wire_list_request_encode(&query, body_extend(a, WIRE_LIST_REQUEST));
+    uint8_t *request = body_extend(a, WIRE_LIST_REQUEST);
+    wire_list_request_encode(&query, request);
+    if (hostile_one_in(h, 2))
+        group_range_add(h, a, request, collection);
     memcpy(body_extend(a, len), target.key.bytes, len);
     a->shard = target.shards[0];
     a->needs[0] = (struct access_need){collection, KHO_RIGHT_GROUP | KHO_RIGHT_LIST};

@@ -3,6 +3,8 @@
  * While it waits, it looks at the shard's map and clock after every event. It thus knows what the
  * shard may have allowed, without trusting the response. A connection on which a response is late
  * is closed, so every byte that arrives belongs to a known request. */
+#include <internal/proto/key_range.h>
+
 #include "tests/sim/workload/actions/grants.h"
 #include "tests/sim/workload/hostile/hostile_internal.h"
 
@@ -225,6 +227,11 @@ static void response_receive(struct watch *watch, struct response *response)
 static void group_check(struct hostile *h, const struct hostile_request *request,
                         const struct response *response)
 {
+    struct key_range range;
+    size_t name_at = WIRE_LIST_REQUEST;
+    if (key_range_decode(request->body, request->body + name_at, request->len - name_at, &range))
+        name_at += key_range_size(&range);
+
     struct wire_list_entry entry;
     for (size_t at = 0; at < response->len; at += WIRE_LIST_ENTRY + entry.record_len) {
         struct record r = {0};
@@ -235,7 +242,7 @@ static void group_check(struct hostile *h, const struct hostile_request *request
             record_decode_header(response->entries + at + WIRE_LIST_ENTRY, entry.record_len, &r);
         if (len != (int)entry.record_len || !kho_id_is_zero(&r.hash) ||
             !kho_bytes_equal(r.key, key_placement_len(CLUSTER_SEPARATOR, r.key, r.key_len),
-                             request->body + WIRE_LIST_REQUEST, request->len - WIRE_LIST_REQUEST)) {
+                             request->body + name_at, request->len - name_at)) {
             sim_fail(h->w->sim, "the listing of a group has more than the keys of that group");
             return;
         }

@@ -602,7 +602,7 @@ class Client:
             after: The last key of an earlier listing, to continue it.
             reverse: List the group in descending order.
             unordered: List the group in hash order. In key order, the nodes
-                read the whole group for every page.
+                read the whole group for the first page.
             limit: The most records to list.
             values: Read the values too.
             page_size: The approximate number of records per page, from 1 to

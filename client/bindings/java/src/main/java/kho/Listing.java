@@ -100,7 +100,7 @@ public final class Listing implements Iterable<Page> {
 
     /**
      * Returns a listing of a whole group in hash order. In key order, the nodes read the whole group
-     * for every page.
+     * for the first page.
      */
     public Listing unordered() {
         requireOrdered();
