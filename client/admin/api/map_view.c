@@ -4,6 +4,9 @@
 
 #include "client/lib/erasure/hold_case.h"
 #include "client/lib/map/names.h"
+#include "client/lib/reconcile/list_merge.h"
+
+#include <internal/api/index_list.h>
 
 _Static_assert(sizeof(struct map) <= sizeof((struct kho_map *)0)->opaque, "the view fits");
 _Static_assert(KHO_REPLICAS_MAX == KHO_MAP_REPLICAS_MAX, "the limits agree");
@@ -45,6 +48,16 @@ int kho_map_decode(const void *bytes, size_t len, struct kho_map *ret_map)
     if (error == 0)
         map_view_wrap(&view, ret_map);
     return error;
+}
+
+uint64_t kho_map_key_place(const struct kho_map *map, uint32_t collection, const void *key,
+                           size_t key_len)
+{
+    const struct map view = unwrap(map);
+    const struct key_scheme scheme = map_key_scheme(&view, collection);
+    struct key_hash hash;
+    const uint32_t partition = key_locate(&scheme, key, key_len, &hash);
+    return position_place((struct position){partition, key_fingerprint(hash)});
 }
 
 void kho_map_node(const struct kho_map *map, uint32_t index, struct kho_map_node *ret_node)

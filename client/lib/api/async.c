@@ -12,6 +12,7 @@
 
 #include <errno.h>
 
+#include <internal/api/index_list.h>
 #include <internal/api/key_scan.h>
 #include <internal/api/label.h>
 #include <internal/api/lane_list.h>
@@ -548,8 +549,9 @@ int kho_list(struct kho *client, const char *collection, const struct kho_cursor
              kho_call_id *ret_call)
 {
     static const struct kho_cursor start = {{0}};
-    bool valid = collection != NULL && limit >= 1 && limit <= KHO_BATCH_MAX &&
-                 (flags <= KHO_LIST_WITH_VALUES || flags == LIST_OWN_LANE);
+    bool valid =
+        collection != NULL && limit >= 1 && limit <= KHO_BATCH_MAX &&
+        (flags <= KHO_LIST_WITH_VALUES || flags == LIST_OWN_LANE || flags == LIST_INDEX_ONLY);
     struct submission s =
         submission_begin(client, valid, (struct callback){.list = cb, .arg = arg});
     if (s.error == 0)

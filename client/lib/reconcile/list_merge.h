@@ -35,6 +35,13 @@ static inline int position_compare(struct position a, struct position b)
     return key_fingerprint_compare(a.fingerprint, b.fingerprint);
 }
 
+/* Returns the first 64 bits of a position, which have the same order (index_list.h). */
+static inline uint64_t position_place(struct position position)
+{
+    const uint64_t partition_places = UINT64_MAX / KHO_PARTITIONS_MAX + 1;
+    return position.partition * partition_places + position.fingerprint.high / KHO_PARTITIONS_MAX;
+}
+
 /* The merged state of one key. Each mask has one bit per replica index. */
 struct merge_entry {
     struct position position;

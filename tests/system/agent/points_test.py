@@ -65,6 +65,7 @@ def test_points_continue_during_a_full_point_and_a_restart(clock, cluster):
     fill(cluster, "records", 300, 100000)
     clock.step(10)
     cluster.kho("backup", "create", *BACKUP)
+    cluster.kho("put", "records", "k1", "replaced")
     clock.step(2 * HOUR)
     slow = start_job(cluster, "slow", "--interval", "1s", "--full-every", "1h", "--max-rate", "500K")
     wait_for("the full point", lambda: size(path("backup", "records.000002.full.part")) > 10 ** 5, PATIENCE)

@@ -229,6 +229,7 @@ def test_backup_needs_a_key_and_omits_the_trash(cluster):
 
 def test_job_starts_a_new_chain_when_the_last_one_is_old(clusters):
     cluster = clusters.local("people")
+    cluster.kho("put", "people", "k", "old")
     back_up(cluster)
     cluster.kho("put", "people", "k", "v")
     job = cluster.agent("backup", DIR, PLAIN, "--interval", "1s", "--full-every", "1s")

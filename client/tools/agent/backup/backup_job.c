@@ -238,7 +238,8 @@ static int run(struct job *job, struct ops_error *error)
 
 static const struct option_spec job_options[] = {
     {"interval", "TIME", "Back up the changes of each collection this often (default: 5m)."},
-    {"full-every", "TIME", "Start a new chain if the last full point is this old (default: 7d)."},
+    {"full-every", "TIME",
+     "Start a new chain this often, unless no record was replaced or removed (default: 7d)."},
     {"verify-every", "TIME", "Verify all files and remove old chains this often (default: 7d)."},
     {"retention", "TIME",
      "Keep the points that a restore to any time this long ago needs (default: 30d)."},

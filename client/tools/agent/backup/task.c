@@ -50,6 +50,13 @@ static void done_cb(void *task, const struct point *point)
     backup_log_point(point);
 }
 
+static void reviewed_cb(void *task, const char *name)
+{
+    (void)task;
+    logger_event(LEVEL_INFO, "chain_continued", 0, json_pack("{ss}", "collection", name),
+                 "%s still has every record of its chain, so it needs no full point", name);
+}
+
 static void removed_cb(void *task, const char *path)
 {
     (void)task;
@@ -206,6 +213,7 @@ static enum backup_outcome load(struct task *task, uint64_t *ret_check_age_ms)
 static enum backup_outcome back_up(struct task *task)
 {
     task->options.done = done_cb;
+    task->options.reviewed = reviewed_cb;
     task->options.renew_reports = task->action.renews_reports;
 
     /* Without this callback, the backup knows of no damage, and so replaces no chain for it. */

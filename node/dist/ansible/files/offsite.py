@@ -49,7 +49,7 @@ REPORT = "offsite"  # The directory's job passes this file on to the status; see
 SEEN = "offsite-seen"  # When each file and its object had last changed, at the time when they were found equal.
 HASHED = "offsite-hashed"  # When each file had last changed, and its SHA-256 then.
 CHECKSUMS = re.compile(r"checksums-([0-9a-f]{64})\.gz")
-POINT_FILE = re.compile(r"(.+\.\d{6,})\.(full|incremental|(piece|index)\.\d+)")
+POINT_FILE = re.compile(r"(.+\.\d{6,}(?:-\d{6,})?)\.(full|incremental|(piece|index)\.\d+)")
 ACCEPT = "--accept-changed-locks"
 ENCRYPTED = "encrypted,filename_encryption=off,remote="
 OVERDUE_MS = 26 * 3600 * 1000

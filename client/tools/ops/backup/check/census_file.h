@@ -1,7 +1,6 @@
 /* census_file.h: stores a collection's census in the backup directory, as census.NAME.bin.
  *
- * The file is a cache that can be rebuilt from the points, so it has this machine's byte order. It
- * holds a header (census_file.c) and the entries, and is encrypted like a point. */
+ * It is a cache file (cache_file.h) with a header (census_file.c) and the entries. */
 #ifndef KHO_CLIENT_TOOLS_OPS_BACKUP_CHECK_CENSUS_FILE_H
 #define KHO_CLIENT_TOOLS_OPS_BACKUP_CHECK_CENSUS_FILE_H
 

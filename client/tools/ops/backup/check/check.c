@@ -2,7 +2,8 @@
  *
  * The points of one collection are verified from the oldest to the newest, which finds the full
  * point that makes the earlier ones unnecessary. Those are then removed from the newest to the
- * oldest, so whatever remains after a crash is the start of a chain, and can be restored.
+ * oldest, so whatever remains after a crash is the start of a chain, and can be restored. The old
+ * points of the latest chain are merged instead (merging.h), and removed at the end of the check.
  *
  * Failure: a point that cannot be read stays, because nothing shows that it is unnecessary. */
 #include "client/tools/ops/backup/check/check.h"
@@ -15,8 +16,10 @@
 
 #include "client/tools/ops/backup/check/census_file.h"
 #include "client/tools/ops/backup/check/loss_check.h"
+#include "client/tools/ops/backup/check/merging.h"
 #include "client/tools/ops/backup/repository/alarm.h"
 #include "client/tools/ops/backup/repository/point_check.h"
+#include "client/tools/ops/backup/repository/review_mark.h"
 #include "client/tools/ops/base/directory.h"
 #include "client/tools/ops/base/memory.h"
 #include "client/tools/ops/base/tally.h"
@@ -163,8 +166,7 @@ static void consult_alarms(struct check *check)
  * failure. */
 static bool remove_points(struct check *check, const char *const *paths, size_t count)
 {
-    /* Pruning was requested, and the alarms have been consulted. */
-    KHO_ASSERT(check->options->keep_s != 0 && check->stays != NULL);
+    KHO_ASSERT(check->options->keep_s != 0);
     struct ops_error failure;
     size_t removed = 0;
     int locks[2];
@@ -330,6 +332,77 @@ static bool is_long_gone(struct check *check, const struct point *last)
             return !known && point.started_ms > last->started_ms;
     }
     return false;
+}
+
+/* --- Merging ---------------------------------------------------------------------------------- */
+
+/* Merges the old points of an intact chain, from `first` to before `end`, unless an alarm keeps it.
+ * The chain works without that, so a failure is only a warning. */
+static void merge_old_points(struct check *check, const struct catalog_entry *first,
+                             const struct catalog_entry *end)
+{
+    for (size_t count; (count = merging_find(&first, end)) > 0; first += count) {
+        if (check->stays == NULL)
+            consult_alarms(check);
+        if (check->stays[first - check->catalog.entries] || !proceed_cb(check))
+            return;
+
+        struct ops_error failure;
+        int rc = merging_write(&check->catalog, first, count, proceed_cb, check, &failure);
+        if (rc != 0 && rc != KHO_ECANCELED)
+            ops_warn(check->backup->observer, "warning: old points were not merged: %s",
+                     failure.message);
+        if (rc != 0)
+            return;
+    }
+}
+
+/* Removes points that one merged point supersedes, once that has proved intact. */
+static void remove_merged(struct check *check, const struct catalog *catalog,
+                          const struct catalog_entry *merged, const char *const *paths,
+                          size_t count)
+{
+    const struct point_check reading = {.entry = merged, .proceed = proceed_cb, .arg = check};
+    struct ops_error failure;
+    int rc = point_check_linked(reading, catalog, &failure);
+    if (rc != KHO_ECANCELED)
+        (void)was_read(check, rc, &failure);
+    if (rc != 0)
+        return;
+
+    /* A backup that listed the directory meanwhile could miss both the old names and the new one.
+     * If one is running, the points simply stay until the next pruning. */
+    int lock = catalog_lock(catalog->dir, CATALOG_RECORDS, &failure);
+    if (lock >= 0) {
+        (void)remove_points(check, paths, count);
+        close(lock);
+    } else if (lock != -EBUSY) {
+        note_obstacle(check, lock, &failure);
+    }
+}
+
+/* Removes the points that this check or an interrupted one has merged. */
+static void remove_superseded(struct check *check)
+{
+    struct catalog catalog;
+    struct ops_error failure;
+    int rc = catalog_init(&catalog, check->catalog.dir, check->catalog.keyring, &failure);
+    note_obstacle(check, rc, &failure);
+
+    const struct catalog_entry *old = catalog.superseded;
+    for (size_t i = 0, at = 0; i < catalog.count && !check->canceled; i++) {
+        const struct catalog_entry *merged = &catalog.entries[i];
+        const char **paths = NULL;
+        size_t count = 0;
+        while (at < catalog.superseded_count && old[at].number <= merged->number &&
+               strcmp(old[at].collection, merged->collection) == 0)
+            *ARRAY_PUSH(paths, count) = old[at++].path;
+
+        if (count > 0 && collection_names_select(check->backup->names, merged->collection))
+            remove_merged(check, &catalog, merged, paths, count);
+        free(paths);
+    }
+    catalog_fini(&catalog);
 }
 
 /* --- Verifying -------------------------------------------------------------------------------- */
@@ -525,6 +598,7 @@ static void check_collection(struct check *check, const struct catalog_entry *fi
 {
     const struct backup_options *backup = check->backup;
     const struct catalog_entry *kept = first;
+    const struct catalog_entry *old_end = first; /* follows the old points of the current chain */
     const bool prunes = check->options->keep_s != 0;
     struct point point = {0}, previous, kept_point = {0};
     struct ops_error failure;
@@ -572,9 +646,13 @@ static void check_collection(struct check *check, const struct catalog_entry *fi
                      entry->path);
 
         if (restorable && entry->full && prunes && is_old(check, &point)) {
-            kept = entry;
+            kept = old_end = entry;
             kept_point = point;
         }
+        if (entry->full && entry != kept)
+            old_end = kept;
+        else if (entry == old_end && kept_point.id != 0 && restorable && is_old(check, &point))
+            old_end++;
     }
 
     /* If a collection was dropped or renamed long ago, prune() may remove all points of this name.
@@ -597,10 +675,14 @@ static void check_collection(struct check *check, const struct catalog_entry *fi
 
     if (kept_point.id != 0)
         prune_orphans(check, kept);
+    if (restorable && !is_of_rules && !is_over)
+        merge_old_points(check, kept, old_end);
 
     /* If even the latest point has been removed, the census has nothing left to describe. */
-    if (prunes && access(first[count - 1].path, F_OK) != 0 && errno == ENOENT)
+    if (prunes && access(first[count - 1].path, F_OK) != 0 && errno == ENOENT) {
         census_file_remove(&check->catalog, first->collection);
+        review_mark_remove(&check->catalog, first->collection);
+    }
 }
 
 /* Returns true if a restore of one of the named collections reads the points that end with `last`:
@@ -736,6 +818,11 @@ int check_backups(const struct check_options *options, struct ops_error *error)
             check_collection(&check, first, count);
         rc = check.canceled ? ops_fail(error, KHO_ECANCELED, "the check was cancelled") : 0;
     }
+
+    if (rc == 0 && options->keep_s != 0)
+        remove_superseded(&check);
+    if (rc == 0 && check.canceled)
+        rc = ops_fail(error, KHO_ECANCELED, "the check was cancelled");
 
     if (check.keyless > 1)
         ops_warn(backup->observer, "in total, %zu points need a master key that was not supplied",

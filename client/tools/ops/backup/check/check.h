@@ -16,7 +16,8 @@ struct check_options {
      * A point stays if it has a revocation that the latest policy lacks, or a ledger entry that
      * the remaining points lack. So does the last policy of each cluster, and the last one that
      * has a dropped collection. All points of a collection or a hold are removed once it has been
-     * gone from the trash for this long. Whatever an alarm keeps (alarm.h) stays. */
+     * gone from the trash for this long. The points of this age in the latest chain of a
+     * collection or a hold may be merged (merging.h). Whatever an alarm keeps (alarm.h) stays. */
     uint32_t keep_s;
     uint64_t now_ms; /* the time by which those ages are measured; 0 removes nothing */
     /* NULL, or a file that lists what an interrupted check has found intact, which is not read

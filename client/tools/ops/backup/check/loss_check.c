@@ -37,6 +37,7 @@ struct check {
     struct census_position position;
     struct census census;
     struct census_point point;
+    uint32_t first_number; /* see struct catalog_entry */
     pthread_mutex_t mutex; /* guards `point` while the lanes read it */
     bool unrecorded;       /* the census has passed damage that the job does not know yet */
     /* The first point of each name that waits until the other names have been checked. */
@@ -216,7 +217,7 @@ static int judge_point(struct check *check, struct census_position next, struct 
 
     /* A skipped point may have had deletions, so link_of() must not assume that all deletions
      * before the next full point are known. */
-    next.skipped = !full && (last->skipped || next.number != last->number + 1);
+    next.skipped = !full && (last->skipped || check->first_number != last->number + 1);
     check->position = next;
     return rc;
 }
@@ -308,6 +309,7 @@ static int compare_point(struct check *check, const struct catalog_file *file,
                                         .proceed = proceed_cb,
                                         .visit = block_cb,
                                         .arg = check};
+    check->first_number = file->entry->first_number;
     check->point.sample = (struct census_sample){0};
     check->point.link = link_of(&check->position, next, header);
     /* If the nodes' clocks are ahead, that must not excuse an early expiry. */

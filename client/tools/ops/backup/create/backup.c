@@ -12,6 +12,8 @@
  * backups extend the old chain meanwhile. At its end, it takes the lock and the next number. If it
  * has been overtaken, it reads another round, so that it is never older than its predecessor.
  *
+ * A chain that is only old or long is reviewed first (review.h), in the same way without the lock.
+ *
  * Failure: a point that is not complete never gets its name, so no failure can damage a chain. If
  * one collection fails, that is reported, and the others are still backed up. */
 #include "client/tools/ops/backup/create/backup.h"
@@ -26,10 +28,12 @@
 #include "client/tools/ops/backup/create/backup_report.h"
 #include "client/tools/ops/backup/create/dump.h"
 #include "client/tools/ops/backup/create/handover.h"
+#include "client/tools/ops/backup/create/review.h"
 #include "client/tools/ops/backup/create/saved_layouts.h"
 #include "client/tools/ops/backup/create/succession.h"
 #include "client/tools/ops/backup/repository/alarm.h"
 #include "client/tools/ops/backup/repository/point_check.h"
+#include "client/tools/ops/backup/repository/review_mark.h"
 #include "client/tools/ops/base/directory.h"
 #include "client/tools/ops/base/memory.h"
 #include "client/tools/ops/cluster/lanes.h"
@@ -41,8 +45,8 @@
 #include "client/tools/ops/repair/purge_delay.h"
 #include "client/tools/ops/transfer/csv_layout.h"
 
-/* A ledger can get a point per minute, so chains are limited in length too. A job normally reads
- * all headers of a chain only once per CHAIN_CHECK_POINTS. */
+/* A ledger can get a point per minute, so a chain is also due after so many points. A job normally
+ * reads all headers of a chain only once per CHAIN_CHECK_POINTS. */
 enum { POLL_MS = 250, CHAIN_POINTS_MAX = 4096, CHAIN_CHECK_POINTS = 72 };
 enum { SHORT_ROUND_MS = 60000, RULES_WAIT_MS = 15000 };
 /* A cursor is valid only for the collection's --keep-deletes, which is one day by default. So a
@@ -292,6 +296,7 @@ struct next {
     struct point point;  /* incremental if the chain can be continued */
     bool due;            /* it is time to look for changes */
     bool renew;          /* it is time for a new chain */
+    bool reviews;        /* a review may show that no new chain is needed */
 };
 
 /* Returns the age of the latest point. One from the future, or of another collection or data set,
@@ -311,6 +316,28 @@ static bool is_due(const struct backup_options *options, const struct next *next
         options->checked_ms - kho_min(options->checked_ms, next->latest.started_ms);
     return options->every_ms == 0 || next->point.kind == KHO_COLLECTION_LEDGER ||
            age_ms / options->every_ms != checked_age_ms / options->every_ms;
+}
+
+/* Returns true if enough time or points have followed the point `number`, from `since_ms` on. */
+static bool has_aged(const struct backup_options *options, const struct next *next, uint32_t number,
+                     uint64_t since_ms)
+{
+    const uint64_t period_ms = kho_max(options->full_every_ms, options->every_ms);
+    return next->point.number >= (uint64_t)number + CHAIN_POINTS_MAX ||
+           (options->full_every_ms != 0 && next->point.started_ms >= since_ms + period_ms);
+}
+
+/* Returns true if the chain that begins with `full` is due for a review or a successor. A review
+ * from the future does not count. */
+static bool is_chain_due(const struct backup *backup, const struct next *next,
+                         const struct point *full)
+{
+    struct review_mark mark;
+    if (!has_aged(backup->options, next, full->number, full->started_ms))
+        return false;
+    review_mark_read(backup->catalog, full, &mark);
+    return mark.passed_ms == 0 || mark.passed_ms > next->point.started_ms ||
+           has_aged(backup->options, next, mark.passed_number, mark.passed_ms);
 }
 
 /* Fills in `next` in any case. Fails if the latest chain is broken. */
@@ -333,7 +360,7 @@ static int next_init(struct next *next, const struct backup *backup,
     /* Find the chain's full point by the names of the files. If a number is missing, `first` stops
      * at an incremental point. */
     while (!first->full && first > backup->catalog->entries &&
-           first[-1].number == first->number - 1)
+           first[-1].number == first->first_number - 1)
         first--;
 
     /* Reading all headers of a long chain is slow. A job therefore does so only now and then, or to
@@ -362,12 +389,10 @@ static int next_init(struct next *next, const struct backup *backup,
 
     /* A new master key starts a chain, so that the old one can be removed with its chains. */
     bool has_new_key = full.key_id != point->key_id;
-    bool too_long = last - first + 1 >= CHAIN_POINTS_MAX;
-    bool too_old =
-        options->full_every_ms != 0 &&
-        point->started_ms >= full.started_ms + kho_max(options->full_every_ms, options->every_ms);
-    next->renew = options->full || backup_knows_damage(options, backup->catalog, last) ||
-                  has_new_key || too_long || too_old;
+    bool must_end =
+        options->full || backup_knows_damage(options, backup->catalog, last) || has_new_key;
+    next->renew = must_end || is_chain_due(backup, next, &full);
+    next->reviews = next->renew && !must_end && point->kind != KHO_COLLECTION_LEDGER;
     return 0;
 }
 
@@ -499,6 +524,39 @@ static int reserve_full(struct backup *backup, const struct point *point, struct
     return backup->full_lock < 0 ? backup->full_lock : 0;
 }
 
+/* A full point or a review can take days, and other backups must be able to extend the old chain
+ * meanwhile. */
+static void unlock_for_long_work(struct backup *backup, const struct point *point)
+{
+    if (point->kind == KHO_COLLECTION_ORDINARY) {
+        close(backup->catalog->lock);
+        backup->catalog->lock = -1;
+    }
+}
+
+/* Returns like review_run(). After an error, the directory may be unlocked. */
+static int review_chain(struct backup *backup, const struct kho_collection_info *collection,
+                        const struct next *next, struct ops_error *error)
+{
+    const struct backup_options *options = backup->options;
+    const struct review review = {.options = options,
+                                  .remote = &backup->remote,
+                                  .catalog = backup->catalog,
+                                  .map = &backup->map,
+                                  .collection = collection};
+    int rc = reserve_full(backup, &next->point, error);
+    if (rc != 0)
+        return rc;
+
+    unlock_for_long_work(backup, &next->point);
+    const int outcome = review_run(&review, error);
+    if (outcome == REVIEW_PASSED && options->reviewed != NULL)
+        options->reviewed(options->arg, collection->name);
+    if (outcome >= 0 && backup->catalog->lock < 0)
+        rc = lock_catalog(backup, CATALOG_RECORDS, UINT64_MAX, error);
+    return rc != 0 ? rc : outcome;
+}
+
 /* Writes and reports a full point. After a failure, the directory may be unlocked. */
 static int write_full(struct backup *backup, struct point fresh, struct ops_error *error)
 {
@@ -509,13 +567,7 @@ static int write_full(struct backup *backup, struct point fresh, struct ops_erro
     struct rounds rounds = {.backup = backup, .point = &point, .began_ms = clock_ms()};
     const struct dump dump = {.point = &point, .round_ended = full_round_ended, .arg = &rounds};
 
-    /* A full point can take days, and other backups must be able to extend the old chain
-     * meanwhile. */
-    if (point.kind == KHO_COLLECTION_ORDINARY) {
-        close(backup->catalog->lock);
-        backup->catalog->lock = -1;
-    }
-
+    unlock_for_long_work(backup, &point);
     int rc = write_point(backup, dump, error);
     if (rc == KHO_ECURSOR)
         ops_warn(backup->options->observer,
@@ -594,6 +646,17 @@ static int back_up(struct backup *backup, const struct kho_collection_info *coll
     struct ops_error cause;
     struct next next;
     bool broken = next_init(&next, backup, collection, &cause) != 0 && !options->full;
+
+    /* The chain may grow during its review, so it is examined again afterwards. */
+    if (next.reviews && reserve_full(backup, &next.point, error) != -EBUSY) {
+        int rc = check_source(backup, collection, error);
+        if (rc != 0 || (rc = review_chain(backup, collection, &next, error)) < 0)
+            return rc;
+        broken = next_init(&next, backup, collection, &cause) != 0;
+        if (next.reviews)
+            next.renew = rc == REVIEW_OUTDATED;
+    }
+
     const struct catalog_entry *last = catalog_find(backup->catalog, collection->name, 0);
     if (broken)
         locate_damage(backup, last);

@@ -18,7 +18,9 @@ struct backup_options {
     bool unencrypted;       /* allow an empty keyring for a secured cluster */
     bool accept_new;        /* skip succession.h, and take a silent owner for lost (handover.h) */
     bool full;              /* start new chains */
-    uint64_t full_every_ms; /* start a new chain once its full point is this old; 0 for never */
+    /* Start a new chain once its full point and its last review (review.h) are this old, unless it
+     * passes another review; 0 for never. The chain of a ledger gets no reviews. */
+    uint64_t full_every_ms;
     /* A job looks for a collection's changes whenever another `every_ms` has passed since its
      * latest point, and normally writes no point if there are none. It has already done so up to
      * `checked_ms`, which may be 0. A ledger or a policy that has changed is always copied. */
@@ -31,6 +33,8 @@ struct backup_options {
     bool renew_reports;
     /* Receives each point that was written, or that was checked and can be restored. */
     void (*done)(void *arg, const struct point *point);
+    /* Receives the name of each collection whose chain has passed a review. NULL is allowed. */
+    void (*reviewed)(void *arg, const char *name);
     /* Receives the failure of one collection or point. The others are still processed. */
     void (*failed)(void *arg, const struct ops_error *failure);
     /* Unless this is NULL, it receives each point that cannot be read or lacks its predecessor.

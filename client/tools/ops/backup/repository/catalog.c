@@ -24,10 +24,11 @@
 #include "client/tools/ops/cluster/reserved.h"
 #include "client/tools/ops/erasure/ledger.h"
 
-#define NAME_FORMAT "%s.%06u.%s"
-#define PIECE_INFIX ".piece."
-#define INDEX_INFIX ".index."
-#define PART_SUFFIX ".part" /* see atomic_file.h */
+#define NAME_FORMAT   "%s.%06u.%s"
+#define MERGED_FORMAT "%s.%06u-%06u.incremental"
+#define PIECE_INFIX   ".piece."
+#define INDEX_INFIX   ".index."
+#define PART_SUFFIX   ".part" /* see atomic_file.h */
 
 static const char *kind_name(bool full)
 {
@@ -53,11 +54,17 @@ static bool name_parse(const char *name, const char *suffix, struct catalog_entr
         return false;
 
     char expected[NAME_MAX + 1];
-    *entry = (struct catalog_entry){.number = (uint32_t)strtoul(number + 1, NULL, 10),
+    char *end;
+    *entry = (struct catalog_entry){.first_number = (uint32_t)strtoul(number + 1, &end, 10),
                                     .full = kind[1] == 'f'};
+    entry->number = *end == '-' ? (uint32_t)strtoul(end + 1, NULL, 10) : entry->first_number;
     memcpy(entry->collection, name, (size_t)(number - name));
-    snprintf(expected, sizeof expected, NAME_FORMAT "%s", entry->collection, entry->number,
-             kind_name(entry->full), suffix);
+    if (entry->first_number < entry->number)
+        snprintf(expected, sizeof expected, MERGED_FORMAT "%s", entry->collection,
+                 entry->first_number, entry->number, suffix);
+    else
+        snprintf(expected, sizeof expected, NAME_FORMAT "%s", entry->collection, entry->number,
+                 kind_name(entry->full), suffix);
     return strcmp(name, expected) == 0;
 }
 
@@ -70,7 +77,36 @@ static int entry_compare(const void *left, const void *right)
 {
     const struct catalog_entry *a = left, *b = right;
     int order = strcmp(a->collection, b->collection);
-    return order != 0 ? order : (a->number > b->number) - (a->number < b->number);
+    if (order == 0)
+        order = (a->number > b->number) - (a->number < b->number);
+
+    /* A merged point follows all points that it supersedes. */
+    return order != 0 ? order
+                      : (a->first_number < b->first_number) - (a->first_number > b->first_number);
+}
+
+/* Moves the points that a merged one supersedes out of the sorted entries. */
+static void set_superseded_aside(struct catalog *catalog)
+{
+    struct catalog_entry *entries = catalog->entries;
+    size_t kept = 0;
+    for (size_t i = 0; i < catalog->count; i++) {
+        const struct catalog_entry entry = entries[i];
+        size_t first = kept;
+        while (entry.first_number < entry.number && first > 0 && !entries[first - 1].full &&
+               entries[first - 1].first_number >= entry.first_number &&
+               strcmp(entries[first - 1].collection, entry.collection) == 0)
+            first--;
+
+        for (size_t k = first; k < kept; k++) {
+            free(entries[k].header);
+            entries[k].header = NULL;
+            *ARRAY_PUSH(catalog->superseded, catalog->superseded_count) = entries[k];
+        }
+        entries[first] = entry;
+        kept = first + 1;
+    }
+    catalog->count = kept;
 }
 
 /* Removes a partial file, unless its writer has locked it. If it stays, it only wastes space. */
@@ -123,6 +159,7 @@ static int list_points(struct catalog *catalog, const enum catalog_lock *held,
     }
     free(files);
     qsort(catalog->entries, catalog->count, sizeof *catalog->entries, entry_compare);
+    set_superseded_aside(catalog);
     return 0;
 }
 
@@ -226,6 +263,9 @@ void catalog_fini(struct catalog *catalog)
         free(catalog->entries[i].header);
     }
     free(catalog->entries);
+    for (size_t i = 0; i < catalog->superseded_count; i++)
+        free(catalog->superseded[i].path);
+    free(catalog->superseded);
     if (catalog->lock >= 0)
         close(catalog->lock);
 }
@@ -234,6 +274,13 @@ char *catalog_path(const struct catalog *catalog, const struct point *point)
 {
     return ops_format("%s/" NAME_FORMAT, catalog->dir, point->collection, point->number,
                       kind_name(point->parent == 0));
+}
+
+char *catalog_merged_path(const struct catalog *catalog, const struct point *point,
+                          uint32_t first_number)
+{
+    return ops_format("%s/" MERGED_FORMAT, catalog->dir, point->collection, first_number,
+                      point->number);
 }
 
 char *catalog_unfinished_path(const struct catalog *catalog, const struct point *point)
@@ -328,7 +375,7 @@ static bool piece_parse(const char *path, struct catalog_entry *entry)
     for (int left = strcmp(dot, PART_SUFFIX) == 0 ? 2 : 1; left > 0; left--)
         dot = memrchr(name, '.', (size_t)(dot - name));
 
-    char *point_name = ops_format("%.*s.%s", (int)(dot - name), name, kind_name(true));
+    char *point_name = ops_format("%.*s.%s", (int)(dot - name), name, kind_name(false));
     bool valid = name_parse(point_name, "", entry);
     free(point_name);
     return valid;
@@ -742,12 +789,12 @@ int catalog_previous(const struct catalog *catalog, const struct catalog_entry *
                      const struct point *point, struct point *ret_previous, struct ops_error *error)
 {
     struct point previous;
-    if (entry == catalog->entries || entry[-1].number != entry->number - 1 ||
+    if (entry == catalog->entries || entry[-1].number != entry->first_number - 1 ||
         strcmp(entry[-1].collection, entry->collection) != 0)
         return ops_fail(error, KHO_EDAMAGED,
                         "the backup chain is incomplete: %s needs point %u, which is missing; put "
                         "that file back",
-                        entry->path, entry->number - 1);
+                        entry->path, entry->first_number - 1);
 
     int rc = catalog_header(&entry[-1], &previous, error);
     if (rc != 0)

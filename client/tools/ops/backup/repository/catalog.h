@@ -9,6 +9,10 @@
  * A full point gets its number when it ends, so until then its pieces have the number 0.
  * NAME.N.index.K is the index (point_index.h) of piece K, or of the last file after K pieces.
  *
+ * A *merged* point, NAME.M-N.incremental, has the records of the points M to N, and counts as point
+ * N. It *supersedes* those points, so the catalog has no entries for them, even if their files
+ * exist.
+ *
  * The functions fail with KHO_ECHECKSUM for a damaged file, KHO_EDAMAGED for an incomplete chain,
  * KHO_EWRONGKEY, KHO_EVERSION or -errno. */
 #ifndef KHO_CLIENT_TOOLS_OPS_BACKUP_REPOSITORY_CATALOG_H
@@ -26,6 +30,7 @@
 struct catalog_entry {
     char collection[COLLECTION_NAME_SIZE];
     uint32_t number;
+    uint32_t first_number; /* the same, unless the point is a merged one */
     bool full;
     char *path;
     const struct keyring *keyring; /* the catalog's master keys */
@@ -38,6 +43,8 @@ struct catalog {
     const struct keyring *keyring;
     struct catalog_entry *entries; /* sorted by collection, and then by number */
     size_t count;
+    struct catalog_entry *superseded; /* sorted likewise; these have no `header` */
+    size_t superseded_count;
     int lock; /* the file descriptor of the lock file, or -1 */
 };
 
@@ -74,6 +81,9 @@ int catalog_exclude_readers(const char *dir, int ret_locks[2], struct ops_error 
 bool catalog_parse_name(const char *name, struct catalog_entry *ret_entry);
 /* Returns the path for a point. The caller frees it. */
 char *catalog_path(const struct catalog *catalog, const struct point *point);
+/* Does the same for a merged point, which has this header and begins with `first_number`. */
+char *catalog_merged_path(const struct catalog *catalog, const struct point *point,
+                          uint32_t first_number);
 /* Does the same for the path after which the pieces of an unfinished point are named. */
 char *catalog_unfinished_path(const struct catalog *catalog, const struct point *point);
 /* Gives the pieces of a full point their final names, durably. Returns 0 or -errno. */

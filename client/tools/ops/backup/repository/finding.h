@@ -36,7 +36,7 @@ struct backup_finding {
     enum backup_finding_kind kind;
     int status; /* the error that first showed the fault */
     uint64_t id;
-    char subject[COLLECTION_NAME_SIZE + sizeof ".4294967295.incremental"];
+    char subject[COLLECTION_NAME_SIZE + sizeof ".4294967295-4294967295.incremental"];
 };
 
 struct backup_findings {

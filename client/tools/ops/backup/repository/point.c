@@ -60,7 +60,7 @@ bool point_same_collection(const struct point *a, const struct point *b)
 
 bool point_follows(const struct point *point, const struct point *previous)
 {
-    return point->parent == previous->id && point->number == previous->number + 1 &&
+    return point->parent == previous->id && point->number > previous->number &&
            memcmp(&point->from, &previous->to, sizeof point->from) == 0;
 }
 

@@ -12,6 +12,7 @@
 #include "client/tools/ops/backup/restore/load.h"
 
 #include "client/lib/object/key.h"
+#include "client/tools/ops/backup/repository/review_mark.h"
 #include "client/tools/ops/backup/restore/restore_room.h"
 #include "client/tools/ops/base/memory.h"
 #include "client/tools/ops/cluster/audit_pacer.h"
@@ -417,12 +418,17 @@ int load_chain(struct restore_plan *plan, struct restore_item *item, struct ops_
     }
     load.read.point = load.start.point;
 
-    /* Collect the heads of each incremental point, which is read as a chain of its own. A restore
-     * by time can include a second full point. That is skipped, because its heads may not fit into
-     * memory. */
+    /* The points that have passed a review replace no object. In an archive, that is nearly all. */
+    struct review_mark mark;
+    const struct inventory *inventory = &plan->inventory;
+    review_mark_read(&inventory->catalog, &inventory_point(inventory, chain->first)->header, &mark);
+
+    /* Collect the heads of each other incremental point, which is read as a chain of its own. A
+     * restore by time can include a second full point. That is skipped, because its heads may not
+     * fit into memory. */
     for (struct point_chain one = *chain; rc == 0 && one.first < chain->last;) {
         one.last = ++one.first;
-        if (item->settings.objects && !one.first->full)
+        if (item->settings.objects && !one.first->full && one.first->number > mark.passed_number)
             rc = catalog_read_chain(&one, replaced_cb, &load, plan->options->observer, error);
     }
 
