@@ -1,7 +1,7 @@
 /* send_buffer_test.c: tests which bytes of a value are copied into a send buffer. */
-#include "tests/lib/client/fake_cluster.h"
-
 #include "client/lib/base/send_buffer.h"
+
+#include "tests/lib/unit.h"
 
 enum { PART = CLIENT_SEND_PART, TRAILER = 10 };
 
@@ -44,8 +44,8 @@ static void test_parts(void **state)
                  {PART - 1, PART + 2, 1},
                  {PART + 1, 2 * PART - 2, 0},
                  {100, 5 * PART, 4}};
-    struct fake_cluster *cluster = fake_open();
-    struct client *client = cluster->client;
+    static struct client empty;
+    struct client *client = &empty;
     for (size_t i = 0; i < sizeof value; i++)
         value[i] = (uint8_t)(i % 233);
 
@@ -63,7 +63,7 @@ static void test_parts(void **state)
         assert_memory_equal(block->op.data, expected, block->len);
         send_buffer_put(client, block);
     }
-    fake_destroy(cluster);
+    send_buffers_free(client);
 }
 
 int main(void)
