@@ -129,6 +129,7 @@ static void alarm_set(struct shared_loop *shared, int wait_ms)
 static bool alarm_take(struct shared_loop *shared)
 {
     uint64_t expirations = 0;
+    /* NOLINTNEXTLINE(clang-analyzer-unix.BlockInCriticalSection): the timer does not block. */
     if (read(shared->alarm_fd, &expirations, sizeof expirations) <= 0)
         return false;
     shared->alarm_ms = UINT64_MAX;
