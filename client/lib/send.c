@@ -25,6 +25,7 @@
 #include "client/lib/kv/replica/congestion.h"
 #include "client/lib/kv/replica/proof.h"
 #include "client/lib/kv/replica/replica_op.h"
+#include "client/lib/kv/replica/vouching.h"
 #include "client/lib/kv/replica/write_block.h"
 #include "client/lib/kv/response.h"
 #include "client/lib/kv/state/prefetch.h"
@@ -211,11 +212,12 @@ static uint32_t send_entry_size(const struct replica_op *replica_op)
     case REPLICA_OP_PROBE:
         return WIRE_PROBE_REQUEST;
     case REPLICA_OP_PREPARE:
-        return replica_op->attested ? WIRE_ATTESTED_PREPARE_REQUEST : WIRE_PREPARE_REQUEST;
+        return wire_prepare_entry_size(replica_op_frame_flags(replica_op));
     case REPLICA_OP_READ:
         return (uint32_t)WIRE_READ_REQUEST + key_op->record.key_len;
-    default:
-        return replica_op_preamble_size(replica_op) + (uint32_t)record_size(&key_op->record);
+    default: /* vouchers belong to the frame */
+        return (replica_op->vouched ? 0 : replica_op_preamble_size(replica_op)) +
+               (uint32_t)record_size(&key_op->record);
     }
 }
 
@@ -234,7 +236,7 @@ static void send_entry(const struct client *client, struct send_buffer *block,
                                            key_op->hash};
         wire_probe_request_encode(&query, to);
     } else if (replica_op->kind == REPLICA_OP_PREPARE) {
-        ballot_prepare_encode(key_op, to);
+        ballot_prepare_encode(replica_op, to);
     } else if (replica_op->kind == REPLICA_OP_READ) {
         struct wire_read_request query = {
             .collection = key_op->call->collection,
@@ -251,6 +253,8 @@ static void send_entry(const struct client *client, struct send_buffer *block,
         else if (!key_op->want_value && key_op_is_look_up(key_op))
             query.mode = KHO_READ_SUMMARY;
         wire_read_request_encode(&query, to);
+    } else if (replica_op->vouched) { /* the entry will move behind the frame's vouchers */
+        record_encode(&key_op->record, to);
     } else {
         to += replica_op_preamble_encode(replica_op, to);
         to += record_encode_header(&key_op->record, to);
@@ -274,6 +278,7 @@ static uint32_t send_entries(struct client *client, struct session *session,
 {
     bool write = frame->kind == REPLICA_OP_WRITE;
     uint32_t used = 0, values = 0, attestations = 0;
+    uint64_t vouched_bytes = 0;
     while (frame->count < max && !queue_empty(&session->waiting[frame->kind])) {
         struct replica_op *replica_op =
             KHO_CONTAINER_OF(session->waiting[frame->kind].next, struct replica_op, link);
@@ -284,10 +289,15 @@ static uint32_t send_entries(struct client *client, struct session *session,
         if (frame->count + replica_op_superseded(replica_op) >= max)
             break;
 
-        /* Attestation applies to a whole frame, so all of its entries must agree on it. */
+        /* The flags apply to a whole frame, so all of its entries must agree on them. */
         if (!request_frame_fits(frame, used + size, label_bytes, capacity) ||
-            replica_op->attested != frame->attested)
+            replica_op_frame_flags(replica_op) != frame->request.flags)
             break;
+        if (replica_op->vouched && !write) {
+            vouched_bytes += record_size(&replica_op->key_op->record);
+            if (vouching_prepare_is_full(client, frame->count, vouched_bytes))
+                break;
+        }
         attestations += frame->attested ? send_entry_attestations(replica_op) : 0;
         if (attestations > ATTESTATIONS_PER_FRAME_MAX)
             break;
@@ -301,6 +311,9 @@ static uint32_t send_entries(struct client *client, struct session *session,
             blocks_attempted = write_block_make(client, session);
         /* Write blocks need a frame of another type, so end this frame if one is next. */
         if (write && frame->count > 0 && write_block_is_next(session))
+            break;
+        if (frame->vouchers != NULL &&
+            !vouching_frame_admit(frame, replica_op->key_op, used + size, label_bytes, capacity))
             break;
 
         values += write ? replica_op->key_op->record.raw_len : 0;
@@ -403,7 +416,10 @@ static int send_key_op_frame(struct client *client, struct session *session,
     const struct replica_op *first =
         KHO_CONTAINER_OF(session->waiting[kind].next, struct replica_op, link);
     uint32_t capacity = send_free_bytes(block);
-    if (capacity < KHO_FRAME_HEADER + send_entry_size(first) + replica_op_label_bytes(first))
+    const bool has_vouchers = kind == REPLICA_OP_WRITE && first->vouched;
+    const uint32_t voucher_bytes = has_vouchers ? replica_op_preamble_size(first) : 0;
+    if (capacity <
+        KHO_FRAME_HEADER + voucher_bytes + send_entry_size(first) + replica_op_label_bytes(first))
         return 0;
     capacity -= KHO_FRAME_HEADER;
 
@@ -411,7 +427,8 @@ static int send_key_op_frame(struct client *client, struct session *session,
     uint32_t max = kind == REPLICA_OP_READ ? SEND_READS_MAX : KHO_FRAME_ENTRIES_MAX;
     max = (uint32_t)kho_min(max, session->waiting_count[kind]);
     const struct write_block *next = first->key_op->write_block;
-    if (blocks_ready && WIRE_BLOCK_HEADER + next->stored_len + next->label_bytes > capacity)
+    if (blocks_ready &&
+        voucher_bytes + WIRE_BLOCK_HEADER + next->stored_len + next->label_bytes > capacity)
         return 0;
 
     /* No op's entry is smaller than a probe, which bounds the array of replica ops. A run has
@@ -444,12 +461,19 @@ static int send_key_op_frame(struct client *client, struct session *session,
     frame->request.frame = request_frame_response;
     frame->request.end = request_frame_end;
 
+    struct voucher_set vouchers;
+    vouchers.count = 0;
+    frame->vouchers = has_vouchers ? &vouchers : NULL;
+    frame->voucher_bytes = has_vouchers ? WIRE_VOUCHER_COUNT : 0;
+
     uint8_t *to = block->bytes + block->len + KHO_FRAME_HEADER;
     uint32_t used =
         blocks_ready
             ? write_block_pack(session, frame, max, to, capacity, &block->raw_bytes)
             : send_entries(client, session, frame, blocks_attempted, max, block, to, capacity);
     KHO_ASSERT(frame->count > 0);
+    if (has_vouchers)
+        used = vouching_frame_finish(frame, to, used);
 
     struct inflight *inflight =
         request_inflight_assign(session, &frame->request, KHO_FRAME_HEADER + used, true, now);

@@ -173,10 +173,11 @@ typedef void (*kho_receipt_cb)(struct kho *client, int status, const struct kho_
  * earlier erasure. No erasure ever changes a hold.
  *
  * The call itself can return KHO_EKEYSIZE or KHO_ECOLLECTIONNAME. `cb` can receive:
- * - before anything is deleted: KHO_EUNSIGNED (the cluster is not secured), KHO_EHELD, KHO_EDENIED,
- *   KHO_ENOCOLLECTION, KHO_ENOTFOUND, -E2BIG (the keys need more parts), -EXDEV (a copy has another
- * separator, so it does not have the same groups), -ENOENT (the node to erase does not exist) or
- * -EBUSY (it still has partitions);
+ * - before anything is deleted: KHO_EUNSIGNED (the cluster is not secured), KHO_EHELD, KHO_ELOCKED
+ * (a record of the collection or of a relative is locked), KHO_EDENIED, KHO_ENOCOLLECTION,
+ * KHO_ENOTFOUND, -E2BIG (the keys need more parts), -EXDEV (a copy has another separator, so it
+ * does not have the same groups), -ENOENT (the node to erase does not exist) or -EBUSY (it still
+ * has partitions);
  * - the status of a failed delete, or of a failed write to the ledger, which is KHO_EQUOTA if
  *   erasures have used up the share of the nodes' memory that services may take;
  * - if too few nodes sign: KHO_EHELD, KHO_EAUDIT, KHO_ENOTDELETED, KHO_EUNAVAILABLE or -EBUSY (a

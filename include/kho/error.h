@@ -39,8 +39,8 @@ enum kho_error_class {
     KHO_CLASS_CANCELED = 8,
     /* A right is missing, or a certificate is refused. Ask an admin for a grant or certificate. */
     KHO_CLASS_DENIED = 9,
-    /* A condition such as a full disk, a quota or a legal hold prevents the call. Retry after an
-       admin has resolved it. */
+    /* A condition such as a full disk, a quota, a legal hold or a lock prevents the call. Retry
+       after an admin has resolved it, or the lock has ended. */
     KHO_CLASS_BLOCKED = 10,
     /* An address, a key, a clock or another part of the setup is wrong. Correct what the message
        names. */
@@ -254,6 +254,9 @@ enum kho_error_class {
       "the repair daemon")                                                                         \
     X(EOBJECTS, -1097, INVALID,                                                                    \
       "the collection holds objects, not records; use the client's calls for objects")             \
+    X(ELOCKED, -1098, BLOCKED,                                                                     \
+      "the collection is locked, so a record cannot be replaced, deleted or erased before its "    \
+      "lock ends; store a correction under another key, and see 'kho collection ls'")              \
     X(ENOGROUPS, -1100, INVALID,                                                                   \
       "the collection has no separator, so it has no groups; list all of it, or copy it into a "   \
       "collection that was created with --separator")                                              \

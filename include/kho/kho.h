@@ -9,7 +9,7 @@
  * record's replicas (2 of 3 by default). Every read that begins later returns that write or a newer
  * one. No option weakens this. It assumes that disks keep what they have synced
  * (node/doc/limits.md), and that keys do not collide (KHO_ECOLLISION). GLOSSARY.md defines the
- * terms, and INVARIANTS.md the rules R1 to R19.
+ * terms, and INVARIANTS.md the rules R1 to R20.
  *
  * A client (struct kho) is asynchronous and runs on the caller's libuv loop. All calls must be made
  * on the loop's thread, and all callbacks run there. No call blocks.
@@ -177,7 +177,8 @@ KHO_API int kho_open(struct uv_loop_s *loop, const struct kho_options *options, 
 /* Returns a sentence that names the client and the right or role that it lacks, for the latest
  * callback that received the status KHO_EDENIED, or NULL if there was none. Call it in that
  * callback, because the next denial replaces the text. The result for a record has such a text in
- * its `detail` instead. If kho_erase ends with KHO_EHELD, the sentence names the case. */
+ * its `detail` instead. If kho_erase ends with KHO_EHELD or KHO_ELOCKED, the sentence names the
+ * case or the key. */
 KHO_API const char *kho_denial(struct kho *client);
 
 /* Closes the client. New calls fail with KHO_ECLOSED, and calls in flight run to their end. The
@@ -224,7 +225,7 @@ KHO_API int kho_set_actor(struct kho *client, const char *actor);
  * The usual errors in a result: KHO_ENOCOLLECTION, KHO_EUNAVAILABLE, KHO_EDEADLINE, KHO_ECANCELED,
  * KHO_EINDOUBT, KHO_EFULL, KHO_ECOLLECTIONGONE, KHO_ENOSPACE, KHO_EREADONLY, KHO_ECONFLICT,
  * KHO_EDAMAGED, KHO_EDENIED, KHO_EAUDIT, -ENOMEM. A write can also report KHO_ECHANGED,
- * KHO_ENOEXPIRY, KHO_EQUOTA, KHO_EHELD, KHO_ETOOFAR and, even without a token,
+ * KHO_ENOEXPIRY, KHO_EQUOTA, KHO_EHELD, KHO_ELOCKED, KHO_ETOOFAR and, even without a token,
  * KHO_EUNDECIDABLE.
  * get and stat can also report KHO_ENOTFOUND and KHO_ECOLLISION, and a write with a token
  * KHO_ENOTAPPLIED. */
@@ -442,7 +443,15 @@ struct kho_collection_info {
      * take-over of the name. A collection shares it with its predecessors in the trash, its holds
      * and its ledgers. To begin a new data set, create a collection with 0. */
     uint64_t dataset;
-    uint64_t reserved[4]; /* must be zero */
+    /* For this long after its write, a record can be neither replaced, deleted nor erased (R20).
+     * Such a call fails with KHO_ELOCKED. A put of the same value and expiry time succeeds instead,
+     * changes nothing, and returns the record's version. The time is below 2^32 s, and can be
+     * lengthened but never shortened. 0 means no lock.
+     *
+     * Here and in `retention_s`, a multiple of 365.25 days is rounded up to whole days, so that it
+     * never ends before the anniversary. */
+    uint64_t locked_for_s;
+    uint64_t reserved[3]; /* must be zero */
 };
 
 struct kho_cluster_info {
@@ -473,7 +482,8 @@ KHO_API int kho_cluster(struct kho *client, struct kho_cluster_info *ret_info);
  * KHO_EAUTHORITYUNREACHABLE or KHO_EETCDUNREACHABLE, the change may have been committed. In that
  * case a retry reports KHO_ECOLLECTIONEXISTS. -ENOTUNIQ means that a copy or a renamed collection
  * has had the name, which keeps that family's erasures. -EXFULL means that the map has no room for
- * a new name, which 'kho trash forget' makes. */
+ * a new name, which 'kho trash forget' makes. KHO_ELOCKED means that a locked collection would have
+ * a shorter retention than its lock, or fewer replicas than both three and the cluster's. */
 KHO_API int kho_collection_create(struct kho *client, const struct kho_collection_info *settings,
                                   uint32_t deadline_ms, kho_done_cb cb, void *arg);
 

@@ -15,7 +15,10 @@
  *
  * Each call can fail like a get or a put (kho.h), and with KHO_ERECORDS or KHO_EOBJECTNAME. After
  * KHO_EINDOUBT, a commit or a deletion may have taken effect. It has no token, so examine the
- * object or repeat the task. After any other error, it has had no effect. */
+ * object or repeat the task. After any other error, it has had no effect.
+ *
+ * If an object is locked (kho.h), its deletion fails with KHO_ELOCKED, and so does a write of other
+ * data or metadata. A write of the same succeeds, and stores nothing. */
 #ifndef KHO_OBJECT_H
 #define KHO_OBJECT_H
 
@@ -72,7 +75,8 @@ KHO_API void kho_object_close(struct kho_object *object);
 
 /* Appends bytes to the new object, which stays invisible. They are sent while the caller continues,
  * so an error may belong to earlier bytes. An error is final. Returns 0, KHO_EOBJECTSIZE, -EINVAL
- * if the expiry time has passed, or KHO_ENOUPLOAD if the name was erased meanwhile. */
+ * if the expiry time has passed, or KHO_ENOUPLOAD if the name was erased meanwhile. If the
+ * condition is false from the start, nothing is stored, and the commit reports that. */
 KHO_API int kho_object_write(struct kho_object *object, const void *bytes, size_t len);
 /* Atomically creates or replaces the object with all that was written. `ret_info` may be NULL.
  * Returns 0, KHO_ECHANGED or an error of kho_object_write. */

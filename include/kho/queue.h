@@ -107,7 +107,7 @@ enum kho_operation {
      * early. */
     KHO_OP_CONNECT = 9,
     /* kho_collection_create: `collection`, `separator`, `replicas`, `expiry`, `retention_s`,
-     * `keep_deletes_s`, `quota_bytes`, `unaudited` and `compression`. */
+     * `keep_deletes_s`, `quota_bytes`, `unaudited`, `compression` and `locked_for_s`. */
     KHO_OP_COLLECTION_CREATE = 10,
     /* Fetches the newest map that is reachable, and lists its collections. */
     KHO_OP_COLLECTIONS = 11,
@@ -127,7 +127,8 @@ enum kho_operation {
     KHO_OP_LIST_GROUP = 15,
     /* kho_erase of keys: `collection`, `items`, `count`, `part` and `parts`. The completion has
      * `receipt`, and `done` is set if that is complete. After an error, records may have been
-     * deleted without a receipt, so repeat the request. After KHO_EHELD, `detail` names the case.
+     * deleted without a receipt, so repeat the request. After KHO_EHELD, `detail` names the case,
+     * and after KHO_ELOCKED the key.
      * After KHO_ENOTFOUND, nothing was deleted, and `detail` names the absent key. */
     KHO_OP_ERASE = 16,
     /* Like KHO_OP_ERASE, but each item names a group. It fails with KHO_ENOMAP until the client has
@@ -196,7 +197,8 @@ struct kho_request {
      * feed keeps the actor of its first request. An invalid one fails like an implausible request.
      */
     const char *actor;
-    uint64_t reserved[4]; /* must be zero */
+    uint64_t locked_for_s;
+    uint64_t reserved[3]; /* must be zero */
 };
 
 /* The result of a request. It owns the memory that it points to until kho_completions_release, even

@@ -230,6 +230,17 @@ int access_check_peer(const struct server *server, const struct principal *peer)
     return certificate_current(server, peer) ? 0 : KHO_ECERTEXPIRED;
 }
 
+int access_check_release(const struct server *server, const struct principal *peer,
+                         uint32_t release)
+{
+    const struct map *map = store_map(server->store);
+    if (map == NULL || !map->has_locks || !access_predates_locks(release))
+        return 0;
+    const bool changes_maps =
+        access_secured(server) ? peer->role == KHO_ROLE_ADMIN : map_in_etcd(map);
+    return changes_maps ? KHO_EFEATURE : 0;
+}
+
 void access_peer_refused(struct server *server, struct account *account, int status)
 {
     char what[224];
@@ -293,6 +304,7 @@ void access_apply_map(struct server *server)
     QUEUE_FOREACH (link, &server->shared.lru) {
         struct conn *conn = KHO_CONTAINER_OF(link, struct conn, lru_link);
         close_refused(conn, access_check_peer(server, &conn->peer));
+        close_refused(conn, access_check_release(server, &conn->peer, conn->release));
     }
 }
 
@@ -662,6 +674,7 @@ int access_policy_load(const struct server *server, struct access_policy *policy
                                .for_hold = settings.kind == KHO_COLLECTION_HOLD ||
                                            strcmp(settings.name, LAYOUT_COLLECTION) == 0,
                                .quota_bytes = quota_bytes,
+                               .lock = lock_of(&settings),
                                .keys = map_key_scheme(map, collection)};
     return 0;
 }

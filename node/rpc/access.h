@@ -43,6 +43,15 @@ bool access_restricted(const struct conn *conn);
 /* Returns 0 if the peer may be connected now. Otherwise it returns KHO_EPLAINTEXT, KHO_ECERTNAME,
  * KHO_ECERTEXPIRED or KHO_ECERTREVOKED. */
 int access_check_peer(const struct server *server, const struct principal *peer);
+/* Returns true if a client of this release_number() knows nothing of locks. */
+static inline bool access_predates_locks(uint32_t release)
+{
+    return release_series(release) < 0x0007;
+}
+/* Returns KHO_EFEATURE if such a client must not connect, and otherwise 0. While a collection is
+ * locked, that applies to an admin, and to any client that could commit a map in etcd (R20). */
+int access_check_release(const struct server *server, const struct principal *peer,
+                         uint32_t release);
 /* Counts and logs that a connection was refused or closed with a status of access_check_peer(). */
 void access_peer_refused(struct server *server, struct account *account, int status);
 /* Does the same for a client whose release_number() is too old, and logs both releases. */
@@ -91,6 +100,7 @@ struct access_policy {
     bool reports;  /* a write must pass access_check_report() */
     bool for_hold; /* adding a legal hold writes to the collection */
     uint64_t quota_bytes;
+    struct lock lock;
     struct key_scheme keys;
 };
 /* Loads the collection's settings for a request that access_check_request() has checked in full.

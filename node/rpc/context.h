@@ -6,6 +6,7 @@
 #include "node/rpc/metrics.h"
 
 #include <internal/proto/audit.h>
+#include <internal/proto/voucher.h>
 
 enum {
     SERVER_READS_MAX = 512,         /* reads in flight per shard */
@@ -146,6 +147,17 @@ struct gathering {
     bool is_waiting;
 };
 
+/* The state of node/server/data/vouched.c. */
+struct vouching {
+    struct vouchers frame; /* those of the current write, whose signatures have been checked */
+    uint32_t next[ATTESTATIONS_PER_FRAME_MAX]; /* where each probably lists the next record */
+    /* Recent vouchers that the shard has signed or checked. */
+    struct known_voucher {
+        uint64_t map_hash;
+        uint8_t attestation[ATTESTATION_SIZE], digest[CRYPTO_DIGEST_SIZE];
+    } known[64];
+};
+
 struct server {
     struct conn_shared shared; /* must be first, because server_of() casts conn->shared */
     const struct shard_options *options;
@@ -209,6 +221,8 @@ struct server {
     bool frame_denied;     /* a denial has been counted for the current frame */
     uint64_t requests_denied, writes_over_quota; /* counters that STATUS reports */
     uint64_t requests_shed[SHED_CAUSES];         /* likewise */
+    uint64_t writes_locked;                      /* likewise */
+    struct vouching vouching;
     struct quota_shares quota_shares;
 
     bool stopping;

@@ -41,6 +41,7 @@
 #include "node/server/data/handle_read.h"
 #include "node/server/data/handle_stream.h"
 #include "node/server/data/handle_write.h"
+#include "node/server/data/vouched.h"
 
 /* --- Waiting ---------------------------------------------------------------------------------- */
 
@@ -142,14 +143,15 @@ static uint8_t allowed_flags(uint8_t type)
 {
     switch (type) {
     case WIRE_READ:
-    case WIRE_PREPARE:
         return KHO_FRAME_ATTESTED;
+    case WIRE_PREPARE:
+        return KHO_FRAME_ATTESTED | KHO_FRAME_VOUCHED;
     case WIRE_WRITE:
-        return KHO_FRAME_COPY | KHO_FRAME_ATTESTED;
+        return KHO_FRAME_COPY | KHO_FRAME_ATTESTED | KHO_FRAME_VOUCHED;
     case WIRE_WRITE_BLOCKS:
-        return KHO_FRAME_COPY;
+        return KHO_FRAME_COPY | KHO_FRAME_VOUCHED;
     case WIRE_WRITE_LARGE:
-        return KHO_FRAME_COPY | KHO_FRAME_ATTESTED | KHO_FRAME_MORE;
+        return KHO_FRAME_COPY | KHO_FRAME_ATTESTED | KHO_FRAME_VOUCHED | KHO_FRAME_MORE;
     case WIRE_DATA:
         return KHO_FRAME_MORE | KHO_FRAME_LAST_DATA;
     default:
@@ -267,12 +269,39 @@ static enum frame_result call_handler(struct conn *conn, const struct wire_heade
     return FRAME_MALFORMED;
 }
 
-/* Handles an attested request. Signatures are slow, so it must be small and may have to wait. */
-static enum frame_result serve_attested(struct server *server, struct conn *conn,
-                                        const struct wire_header *header, const uint8_t *body,
-                                        uint32_t len)
+/* Handles a WRITE or a WRITE_BLOCKS that begins with vouchers. Its handler sees only the rest. */
+static enum frame_result serve_vouched_write(struct conn *conn, const struct wire_header *header,
+                                             const uint8_t *body, uint32_t len)
 {
-    if (header->count > ATTESTATIONS_PER_FRAME_MAX)
+    struct vouchers vouchers;
+    const int used = vouchers_decode(body, len, &vouchers);
+    if (used < 0)
+        return FRAME_MALFORMED;
+    const int status = vouched_begin(conn, &vouchers, header->count);
+    if (status != 0) {
+        request_send_status(conn, header->type, header->request, status);
+        return FRAME_DONE;
+    }
+
+    struct wire_header plain = *header;
+    plain.flags = 0;
+    const enum frame_result result = call_handler(conn, &plain, body + used, len - (uint32_t)used);
+    vouched_end(server_of(conn));
+    return result;
+}
+
+/* Handles an attested or vouched request. Signatures are slow, so it may have to wait, and an
+ * attested one must be small. */
+static enum frame_result serve_signed(struct server *server, struct conn *conn,
+                                      const struct wire_header *header, const uint8_t *body,
+                                      uint32_t len)
+{
+    const bool is_attested = (header->flags & KHO_FRAME_ATTESTED) != 0;
+    const bool has_vouchers =
+        (header->flags & KHO_FRAME_VOUCHED) != 0 && header->type != WIRE_PREPARE;
+    if (is_attested && header->count > ATTESTATIONS_PER_FRAME_MAX)
+        return FRAME_MALFORMED;
+    if (has_vouchers && (is_attested || (header->flags & KHO_FRAME_COPY) != 0))
         return FRAME_MALFORMED;
     if (store_map(server->store)->security.level == KHO_SECURITY_OFF ||
         server->options->crypto == NULL) {
@@ -281,7 +310,9 @@ static enum frame_result serve_attested(struct server *server, struct conn *conn
     }
     if (!backpressure_check_signatures(conn))
         return FRAME_WAIT;
-    return call_handler(conn, header, body, len);
+    return has_vouchers && header->type != WIRE_WRITE_LARGE
+               ? serve_vouched_write(conn, header, body, len)
+               : call_handler(conn, header, body, len);
 }
 
 /* Returns FRAME_DONE if the frame may be handled now. Otherwise it waits, or has been shed. */
@@ -348,8 +379,8 @@ static enum frame_result serve_frame(struct server *server, struct conn *conn,
         conn->admin = false;
     }
 
-    enum frame_result result = (header->flags & KHO_FRAME_ATTESTED) != 0
-                                   ? serve_attested(server, conn, header, body, len)
+    enum frame_result result = (header->flags & (KHO_FRAME_ATTESTED | KHO_FRAME_VOUCHED)) != 0
+                                   ? serve_signed(server, conn, header, body, len)
                                    : call_handler(conn, header, body, len);
     if (result == FRAME_DONE)
         auditing_frame_end(conn, header);

@@ -7,7 +7,7 @@ target_link_libraries(kho-models PRIVATE kho_flags_plain PkgConfig::XXHASH)
 
 # A model must hold with all its clauses, and must be violated if any one of them is disabled.
 foreach(model limits damage authority erasure erasure-groups erasure-ledger erasure-writer erasure-hold
-    clocks map-time dates runs objects snapshots restarts relay)
+    clocks map-time dates runs objects snapshots restarts locks relay)
   kho_cpu_limited_test(model.${model} model 600 kho-models --model ${model})
 endforeach()
 foreach(model commits watermarks mapchange ballots ballots-large disk-order rewrites

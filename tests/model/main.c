@@ -45,6 +45,7 @@ static const struct model *const models[] = {&model_commits,
                                              &model_disk_order,
                                              &model_runs,
                                              &model_restarts,
+                                             &model_locks,
                                              &model_relay};
 
 static struct {

@@ -307,6 +307,15 @@
     X(held_written, "a sealed legal hold accepts puts and deletes")                                \
     X(held_erased, "a node signs an erasure boundary for a sealed legal hold")                     \
     X(held_dropped, "a map can drop or unseal a legal hold")                                       \
+    X(locked_replaced, "a replica vouches for a write over a locked record")                       \
+    X(locked_unvouched, "a locked collection stores a service's write without vouchers")           \
+    X(locked_backdated, "a replica vouches for a locked record that is dated back")                \
+    X(locked_base_older, "an older record whose lock has ended unlocks a newer one")               \
+    X(locked_ballot_unlocks, "a head or a chunk can get the ballot of an unlocked record")         \
+    X(locked_dropped, "a map can drop a locked collection, or shorten its lock")                   \
+    X(locked_unpinned, "a node commits a map that unpins its locked records")                      \
+    X(voucher_unchecked, "a node does not check the signature of a voucher")                       \
+    X(voucher_any_record, "a voucher is valid for any record of its key")                          \
     X(tag_ignored, "a node uses encrypted bytes whose tag does not match")                         \
     X(header_unauthenticated, "the tag of an encrypted block or footer does not cover its header") \
     X(commit_unauthenticated, "a node does not check the tag of a commit's header")                \

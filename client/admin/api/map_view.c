@@ -104,6 +104,8 @@ void kho_map_collection(const struct kho_map *map, uint32_t index,
         .inherited = collection.inherited,
         .objects = collection.objects,
         .lossy = collection.loss_epoch != 0,
+        .pinned = collection.pinned,
+        .locked_for_s = collection.locked_for_s,
         .trashed_s = collection.trashed_s};
     memcpy(ret_collection->name, collection.name, sizeof ret_collection->name);
     snprintf(ret_collection->former_name, sizeof ret_collection->former_name, "%s",

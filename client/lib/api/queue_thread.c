@@ -563,6 +563,7 @@ static int ticket_submit_to_core(struct ticket *ticket, struct kho *client, uint
             .replicas = request->replicas,
             .separator = request->separator != NULL ? (uint8_t)*request->separator : -1,
             .retention_s = request->retention_s,
+            .locked_for_s = request->locked_for_s,
             .keep_deletes_s = request->keep_deletes_s,
             .expiry = request->expiry,
             .quota_bytes = request->quota_bytes,

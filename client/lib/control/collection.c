@@ -22,7 +22,7 @@
 
 enum {
     SETTINGS_ALL = KHO_SET_RETENTION | KHO_SET_KEEP_DELETES | KHO_SET_EXPIRY | KHO_SET_QUOTA |
-                   KHO_SET_AUDIT | KHO_SET_COMPRESSION | KHO_SET_STATE
+                   KHO_SET_AUDIT | KHO_SET_COMPRESSION | KHO_SET_STATE | KHO_SET_LOCK
 };
 
 struct collection {
@@ -207,9 +207,12 @@ static int settings_apply(struct map_update_parts *parts, struct map_collection 
         collection->unaudited = settings->unaudited;
     if ((which & KHO_SET_COMPRESSION) != 0)
         collection->zstd = settings->zstd;
+    if ((which & KHO_SET_LOCK) != 0 && before.kind == KHO_COLLECTION_ORDINARY)
+        collection->locked_for_s = settings->locked_for_s;
 
     /* A sealed hold must not change (R14.7), but repeating its present settings is no error. */
     bool changed = collection->retention_s != before.retention_s ||
+                   collection->locked_for_s != before.locked_for_s ||
                    collection->keep_deletes_s != before.keep_deletes_s ||
                    collection->expiry != before.expiry ||
                    collection->quota_bytes != before.quota_bytes ||
@@ -220,6 +223,19 @@ static int settings_apply(struct map_update_parts *parts, struct map_collection 
     return changed ? 0 : -EALREADY;
 }
 
+static int collection_unpin(struct client *client, struct map_update *change,
+                            struct map_update_parts *parts, struct map_collection *collection)
+{
+    const struct collection *wanted = change->owner;
+    if (!collection->pinned)
+        return collection->state == KHO_COLLECTION_TRASHED ? -EALREADY : -EPERM;
+    collection->pinned = false;
+    collection->fenced = wanted->settings.fenced;
+    if (collection->state != KHO_COLLECTION_TRASHED)
+        dataset_drop(client, change, parts, collection, false);
+    return 0;
+}
+
 static int collection_edit_set(struct client *client, struct map_update *change,
                                struct map_update_parts *parts)
 {
@@ -227,6 +243,8 @@ static int collection_edit_set(struct client *client, struct map_update *change,
     struct map_collection *collection = collection_find(client, wanted, parts);
     if (collection == NULL)
         return KHO_ENOCOLLECTION;
+    if (wanted->which == KHO_SET_LOCKS_ENDED)
+        return collection_unpin(client, change, parts, collection);
     if (wanted->settings.state != KHO_COLLECTION_TRASHED)
         return settings_apply(parts, collection, &wanted->settings, wanted->which);
     if (!map_collection_is_sealed(collection))
@@ -341,7 +359,7 @@ int client_collection_check(const struct kho_collection_info *settings)
         (settings->objects && settings->separator == 255) ||
         (unsigned)settings->compression > KHO_COMPRESSION_ZSTD ||
         settings->kind > KHO_COLLECTION_LEDGER || settings->state > KHO_COLLECTION_MIRRORED ||
-        settings->state == KHO_COLLECTION_TRASHED ||
+        settings->state == KHO_COLLECTION_TRASHED || settings->locked_for_s > UINT32_MAX ||
         !reserved_is_zero(settings->reserved, KHO_COUNT_OF(settings->reserved)))
         return -EINVAL;
     return 0;
@@ -363,6 +381,8 @@ static struct map_collection settings_convert(const struct kho_collection_info *
         .dataset = settings->dataset,
         .zstd = settings->compression == KHO_COMPRESSION_ZSTD,
         .retention_s = settings->retention_s,
+        .locked_for_s =
+            settings->kind == KHO_COLLECTION_ORDINARY ? (uint32_t)settings->locked_for_s : 0,
         .keep_deletes_s = settings->keep_deletes_s,
         .expiry = (uint8_t)settings->expiry};
     memcpy(collection.name, settings->name, strlen(settings->name));
@@ -411,9 +431,10 @@ int client_collection_set(struct client *client, const struct kho_collection_inf
     if (status != 0)
         return status;
 
-    /* The flags above SETTINGS_ALL are valid only alone (see settings_apply()). */
-    if (which > SETTINGS_ALL && which != KHO_SET_DATASET && which != KHO_SET_FENCED &&
-        which != KHO_SET_QUARANTINED && which != KHO_SET_SUCCESSOR)
+    /* The flags outside SETTINGS_ALL are valid only alone (see settings_apply()). */
+    if ((which & ~(unsigned)SETTINGS_ALL) != 0 && which != KHO_SET_LOCKS_ENDED &&
+        which != KHO_SET_DATASET && which != KHO_SET_FENCED && which != KHO_SET_QUARANTINED &&
+        which != KHO_SET_SUCCESSOR)
         return -EINVAL;
 
     struct collection *collection = collection_new(client, settings->name, collection_edit_set);

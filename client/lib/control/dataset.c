@@ -9,6 +9,7 @@
 
 #include <internal/base/family.h>
 #include <internal/base/name_marker.h>
+#include <internal/base/period.h>
 #include <internal/proto/erasure.h>
 
 #include "client/lib/map/map_draft.h"
@@ -195,6 +196,11 @@ static void rules_inherit(struct map_update_parts *parts, struct map_collection 
     collection->loss_epoch = own.loss_epoch;
     collection->replicas = own.replicas;
     collection->separator = own.separator;
+
+    /* The incoming records keep their lock, and lock_draft_finish() decides on the pin. */
+    collection->pinned = own.pinned;
+    if (period_ms(own.locked_for_s) > period_ms(holder->locked_for_s))
+        collection->locked_for_s = own.locked_for_s;
 
     /* The flag lets the collection continue the holder's backups, although its id differs. */
     collection->inherited = true;

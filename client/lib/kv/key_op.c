@@ -20,6 +20,7 @@
  * Each of these cases needs two more files of quorum/:
  * - A conditional write loses its ballot: ballot.c and write.c.
  * - A read finds replicas that disagree: read.c and chosen.c.
+ * - A write meets a record of a locked collection: write.c and locked.c.
  * - An acknowledgement is lost, or only a minority stores a proposal: ballot.c and doubt.c. */
 #include "client/lib/kv/key_op.h"
 
@@ -32,11 +33,13 @@
 #include "client/lib/kv/quorum/draw.h"
 #include "client/lib/kv/quorum/fullness.h"
 #include "client/lib/kv/quorum/hedge.h"
+#include "client/lib/kv/quorum/locked.h"
 #include "client/lib/kv/quorum/unconfirmed.h"
 #include "client/lib/kv/quorum/write.h"
 #include "client/lib/kv/replica/congestion.h"
 #include "client/lib/kv/replica/proof.h"
 #include "client/lib/kv/replica/replica_op.h"
+#include "client/lib/kv/replica/vouching.h"
 #include "client/lib/kv/result.h"
 #include "client/lib/kv/state/key_queue.h"
 #include "client/lib/kv/state/rewrite_budget.h"
@@ -56,6 +59,7 @@ static void end_applied(struct client *client, struct key_op *key_op, struct kho
 static void end_needless(struct client *client, struct key_op *key_op);
 static void end_superseded(struct client *client, const struct key_op *last, int status);
 static void end_changed(struct client *client, struct key_op *key_op, struct version current);
+static void end_repeated(struct client *client, struct key_op *key_op, struct kho_now now);
 static void end_read(struct client *client, struct key_op *key_op, int status);
 static void key_op_fail(struct client *client, struct key_op *key_op, struct kho_now now);
 
@@ -189,6 +193,7 @@ void key_op_start(struct client *client, struct key_op *key_op, struct kho_now n
     }
     /* Nothing of an earlier epoch counts: no ballot (R8.6), and no attestation (R11). */
     key_op->attested = false;
+    writer_of(key_op)->must_read |= writer_of(key_op)->proves_base;
     ballot_of(key_op)->far_replicas = 0;
     proposer_of(key_op)->started_ns = now.mono_ns;
     if (KHO_MUTATION_RUN(same_epoch, client, key_op, now))
@@ -198,6 +203,14 @@ void key_op_start(struct client *client, struct key_op *key_op, struct kho_now n
 }
 
 /* --- Collecting promises (R8.4) --------------------------------------------------------------- */
+
+/* Names the record that the ballot will propose, before its PREPAREs are sent (R20). */
+static int vouchers_request(struct client *client, struct key_op *key_op)
+{
+    if (ballot_of(key_op)->kind == BALLOT_WRITE)
+        writer_make_proposal(key_op);
+    return vouching_begin(client, key_op, &key_op->record);
+}
 
 /* Begins the ballot that writer_plan_ballot() or chosen_plan_rewrite() has set up. It is drawn from
  * the nodes' time, so the key op first asks for that if necessary. */
@@ -214,6 +227,12 @@ static void transition_to_preparing(struct client *client, struct key_op *key_op
         return;
     }
 
+    /* A run may have formed before its collection was locked. It shrinks to its first put (R20). */
+    if (ballot_superseded(key_op) > 0 && key_op->call->lock.period_s != 0) {
+        key_op_abort(client, key_op, KHO_ELOCKED);
+        return;
+    }
+
     /* The responses to an earlier round must not count. STARTING has already cleared them. */
     if (key_op->state != KEY_OP_STARTING)
         replica_ops_reset(client, key_op);
@@ -224,7 +243,12 @@ static void transition_to_preparing(struct client *client, struct key_op *key_op
         ballot_ask_clocks(client, key_op, now);
     } else {
         transition(client, key_op, KEY_OP_PREPARING);
+        key_op->vouched = key_op->call->lock.period_s != 0 && locked_needs_vouchers(client, key_op);
         ballot_prepare(client, key_op, wall_ms, now);
+        if (key_op->vouched && vouchers_request(client, key_op) != 0) {
+            key_op_abort(client, key_op, -ENOMEM);
+            return;
+        }
     }
 
     /* An unprepared ballot, or one without enough replicas, gets no response to move it on. */
@@ -289,7 +313,7 @@ static void advance_preparing(struct client *client, struct key_op *key_op, stru
 
     /* A write that must read backs off to release its promises. Its next attempt begins with the
      * read. */
-    enum writer_outcome outcome = writer_check_promises(key_op);
+    enum writer_outcome outcome = writer_check_promises(client, key_op);
     if (outcome != WRITER_MUST_READ && fullness_forbids_proposal(client, key_op)) {
         key_op_fail(client, key_op, now);
         return;
@@ -538,6 +562,21 @@ static bool read_awaits_peer(struct client *client, struct key_op *key_op,
     return waits;
 }
 
+/* Returns true unless a write must fetch the record again, to prove that its lock has ended. */
+static bool base_is_attested(struct client *client, struct key_op *key_op,
+                             const struct reader_view *chosen, struct kho_now now)
+{
+    if (key_op->call->lock.period_s == 0 || key_op->attested ||
+        !locked_needs_attestation(client, key_op, now))
+        return true;
+    if (proof_begin(client, key_op) != 0) {
+        key_op_abort(client, key_op, -ENOMEM);
+        return false;
+    }
+    reader_read_again(client, key_op, now);
+    return read_succeeded(client, key_op, reader_fetch(client, key_op, chosen, now), now);
+}
+
 static void advance_reading(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     struct reader_view view, chosen;
@@ -550,7 +589,8 @@ static void advance_reading(struct client *client, struct key_op *key_op, struct
         advance_catch_up(client, key_op, &view, now);
     } else if (chosen_find(key_op, &view, &chosen)) {
         proposer_of(key_op)->wake_ns = 0; /* there is no need to ask again */
-        if (read_succeeded(client, key_op, reader_fetch(client, key_op, &chosen, now), now))
+        if (read_succeeded(client, key_op, reader_fetch(client, key_op, &chosen, now), now) &&
+            base_is_attested(client, key_op, &chosen, now))
             on_chosen(client, key_op, now);
     } else {
         /* The other replicas may complete a quorum. Otherwise the read asks again after a pause,
@@ -580,6 +620,27 @@ static void on_disagreement_timer(struct client *client, struct key_op *key_op, 
 }
 
 /* --- The verdict and the condition (R8.5) ----------------------------------------------------- */
+
+/* The chosen record that the key op holds becomes the write's base, unless it is locked (R20). */
+static void on_condition_met(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    const enum locked_verdict verdict = locked_judge(client, key_op, now);
+    const bool proves_base = locked_needs_attestation(client, key_op, now);
+    if (verdict == LOCKED_REFUSED) {
+        key_op_abort(client, key_op, KHO_ELOCKED);
+    } else if (verdict == LOCKED_REPEATED) {
+        end_repeated(client, key_op, now);
+    } else if (proves_base && !key_op_is_reading(key_op)) {
+        transition_to_reading(client, key_op, now); /* the rewrite has no attestation yet */
+    } else if (proves_base && proof_begin_ballot(client, key_op) != 0) {
+        key_op_abort(client, key_op, -ENOMEM);
+    } else {
+        writer_end_read(key_op);
+        writer_of(key_op)->proves_base = proves_base;
+        writer_plan_ballot(key_op);
+        transition_to_preparing(client, key_op, now);
+    }
+}
 
 /* The key op holds a chosen and current record, which it has read or rewritten. That is the result
  * of a read. It tells a write whether its earlier proposal was applied, and if not, whether its
@@ -619,9 +680,7 @@ static void on_chosen(struct client *client, struct key_op *key_op, struct kho_n
                     record_is_tombstone(&key_op->record) ? (struct version){0}
                                                          : record_origin(&key_op->record));
     } else {
-        writer_end_read(key_op);
-        writer_plan_ballot(key_op);
-        transition_to_preparing(client, key_op, now);
+        on_condition_met(client, key_op, now);
     }
 }
 
@@ -718,6 +777,15 @@ static void end_changed(struct client *client, struct key_op *key_op, struct ver
     client->observed.cas_conflicts++;
     result_set_not_applied(client, key_op, KHO_ECHANGED);
     result_set_version(key_op, current);
+    transition_to_ended(client, key_op);
+}
+
+/* The locked record that the key op holds is the caller's, so the put succeeds with its version. */
+static void end_repeated(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    result_set_applied(key_op);
+    result_set_version(key_op, record_origin(&key_op->record));
+    congestion_note_success(client, key_op, now);
     transition_to_ended(client, key_op);
 }
 

@@ -5,6 +5,7 @@
  * needs one of its writes. It is freed once it has settled and its results have been delivered. */
 #include "client/lib/kv/lifetime.h"
 
+#include "client/lib/kv/replica/vouching.h"
 #include "client/lib/kv/replica/write_block.h"
 #include "client/lib/kv/state/flush.h"
 
@@ -93,6 +94,7 @@ void kv_call_free(struct client *client, struct kv_call *call)
             client_release(client, call->key_ops[i].run);
     }
 
+    vouchings_free(client, call);
     arena_release(client, &call->arena);
     client_release(client, call->replica_ops_allocated);
     kv_call_free_proposers(client, call);

@@ -14,6 +14,7 @@
 #include "client/lib/kv/replica/congestion.h"
 #include "client/lib/kv/replica/proof.h"
 #include "client/lib/kv/replica/replica_op.h"
+#include "client/lib/kv/replica/vouching.h"
 #include "client/lib/kv/state/key_queue.h"
 #include "client/lib/kv/state/prefetch.h"
 
@@ -137,13 +138,16 @@ static void request_frame_prefetch(const struct client *client, const struct req
     }
 }
 
-static bool request_frame_query_response(struct client *client, struct request_frame *frame,
-                                         const struct wire_header *header, const uint8_t *body,
-                                         size_t len, struct kho_now now)
+/* Passes on the entries of a response to a PROBE or a PREPARE. `voucher` may be NULL. */
+static bool request_frame_query_entries(struct client *client, struct request_frame *frame,
+                                        const struct wire_header *header, const uint8_t *body,
+                                        size_t len, struct shared_voucher *voucher,
+                                        struct kho_now now)
 {
     bool prepare = frame->kind == REPLICA_OP_PREPARE;
     size_t size = prepare ? WIRE_PREPARE_RESPONSE : WIRE_PROBE_RESPONSE;
-    if (frame->attested)
+    const bool attested = frame->request.flags == KHO_FRAME_ATTESTED;
+    if (attested)
         size = WIRE_ATTESTED_PREPARE_RESPONSE;
     if (len != header->count * size || header->count > frame->count - frame->responded)
         return false;
@@ -161,7 +165,7 @@ static bool request_frame_query_response(struct client *client, struct request_f
             response.entry.refusal >= WIRE_REFUSAL_END)
             return false;
 
-        if (prepare && !frame->attested)
+        if (prepare && !attested)
             frame->session->full = response.entry.fullness != WIRE_NOT_FULL;
 
         /* The entry is NULL if its key op has ended or withdrawn the request in the meantime. */
@@ -182,11 +186,39 @@ static bool request_frame_query_response(struct client *client, struct request_f
 
         /* The signature follows the entry. It is saved first, because this promise may complete the
          * quorum, and the proposal must carry all signatures (R11.4). */
-        if (frame->attested && response.entry.refusal == WIRE_PROMISED)
+        if (attested && response.entry.refusal == WIRE_PROMISED)
             proof_add_promise(replica_op->key_op, body + i * size + WIRE_PREPARE_RESPONSE);
+        if (voucher != NULL && response.entry.refusal == WIRE_PROMISED)
+            vouching_add(replica_op->key_op, voucher);
         key_op_on_version(client, replica_op, &response, now);
     }
     return true;
+}
+
+static bool request_frame_query_response(struct client *client, struct request_frame *frame,
+                                         const struct wire_header *header, const uint8_t *body,
+                                         size_t len, struct kho_now now)
+{
+    if ((frame->request.flags & KHO_FRAME_VOUCHED) == 0 || (header->count == 0 && len == 0))
+        return request_frame_query_entries(client, frame, header, body, len, NULL, now);
+
+    const size_t entries_len = (size_t)header->count * WIRE_PREPARE_RESPONSE;
+    if (len != entries_len + voucher_size(header->count) || header->count != frame->count ||
+        voucher_count(body + entries_len) != header->count)
+        return false;
+
+    struct shared_voucher *voucher =
+        shared_voucher_create(client, body + entries_len, voucher_size(header->count));
+    for (uint32_t i = 0; voucher == NULL && i < frame->count; i++) {
+        struct replica_op *replica_op = request_frame_take(frame, i);
+        if (replica_op != NULL)
+            response_failed(client, replica_op, -ENOMEM, now);
+    }
+
+    const bool valid =
+        request_frame_query_entries(client, frame, header, body, entries_len, voucher, now);
+    shared_voucher_release(client, voucher);
+    return valid;
 }
 
 /* Handles the status of one write in a frame that the node has executed. */

@@ -5,8 +5,8 @@
 #include "client/lib/map/map_update.h"
 
 /* Runs the update's edit on a copy of the current map. Returns 0, -ENOMEM, the edit's error,
- * KHO_ETOOLARGE if a ledger does not fit, -EXFULL if a name does not, or KHO_EMAP if the epoch has
- * reached its maximum. After an error, *ret_parts is NULL. */
+ * KHO_ELOCKED (lock_draft.h), KHO_ETOOLARGE if a ledger does not fit, -EXFULL if a name does not,
+ * or KHO_EMAP if the epoch has reached its maximum. After an error, *ret_parts is NULL. */
 int map_draft_create(struct client *client, struct map_update *update,
                      struct map_update_parts **ret_parts, struct kho_now now);
 /* Appends a collection, whose name the draft must not have yet, and gives it its `id` and `since`.

@@ -82,8 +82,10 @@ struct kho_map_collection {
     /* 1 if a restore or a mirror has filled it, or if it has taken over a name. 0 if it began empty
      * under its name, so that it does not continue the backups of a predecessor. */
     uint8_t inherited;
-    uint8_t objects; /* as in struct kho_collection_info */
-    uint8_t lossy;   /* 1 if an admin has ever accepted a loss of its data */
+    uint8_t objects;       /* as in struct kho_collection_info */
+    uint8_t lossy;         /* 1 if an admin has ever accepted a loss of its data */
+    uint8_t pinned;        /* 1 if its lock forbids a drop, a rename and a take-over */
+    uint32_t locked_for_s; /* as in struct kho_collection_info */
 };
 
 /* The nodes that hold one partition, as indexes for kho_map_node. A collection with R replicas uses
@@ -310,7 +312,8 @@ KHO_API int kho_health(struct kho *client, const struct kho_health_options *opti
  * collection that is created later with the same name continues the data set, but has no grants.
  * Under the name of a copy, only a relative can be created (names.h).
  *
- * Ends with KHO_ENOCOLLECTION if no collection has this name, and with -EPERM if it is a hold or a
+ * Ends with KHO_ENOCOLLECTION if no collection has this name, with KHO_ELOCKED if it is pinned
+ * (proto/map_lock.h), and with -EPERM if it is a hold or a
  * ledger that is not FILLING. After KHO_EUNAVAILABLE, KHO_EDEADLINE, KHO_EAUTHORITYUNREACHABLE or
  * KHO_EETCDUNREACHABLE, the change may have been committed; repeat the call. */
 KHO_API int kho_collection_drop(struct kho *client, const char *name, uint32_t deadline_ms,
@@ -380,7 +383,12 @@ enum kho_collection_setting {
     KHO_SET_QUARANTINED = 512, /* quarantined */
     /* dataset, which must supersede the present one. This deletes the present ledgers, and
      * quarantines the collections (R14.15). */
-    KHO_SET_SUCCESSOR = 1024
+    KHO_SET_SUCCESSOR = 1024,
+    KHO_SET_LOCK = 2048, /* locked_for_s */
+    /* Moves a pinned collection to the trash, and sets `fenced`; it allows no other flag. The
+     * caller must have fenced it, and must then have found no record whose lock is running (R20).
+     */
+    KHO_SET_LOCKS_ENDED = 4096
 };
 
 /* Changes the collection named settings->name. `which` is a bitwise OR of KHO_SET_* flags, and

@@ -110,7 +110,8 @@
     X(cache_record_bytes, "the part of the cache's memory that is used for single records")        \
     X(cache_record_hits, "cache hits that a single record has served since start")                 \
     X(unconfirmed, "1 if no repair has compared the shard with its peers since its start")         \
-    X(dated_ahead_until_ms, "the latest date that a write may have got ahead of its time")
+    X(dated_ahead_until_ms, "the latest date that a write may have got ahead of its time")         \
+    X(writes_locked, "writes and promises refused since start because of a collection's lock")
 
 enum wire_stat {
 #define KHO_STAT_ENUM(name, sentence) STAT_##name,

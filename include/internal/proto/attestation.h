@@ -23,17 +23,21 @@
  *    52  16 the key's hash: hash_low 8, hash_high 8
  *    68  12 version      counter 8, writer 4: that of the record, or the promised ballot
  *    80  32 digest       the SHA-256 of the encoded record with a version of zero, so that it also
- *                        fits the record's rewrite */
+ *                        fits the record's rewrite. In a locked collection, its last 8 bytes are
+ *                        replaced by the record's *date* (lock.h) */
 #ifndef KHO_INTERNAL_PROTO_ATTESTATION_H
 #define KHO_INTERNAL_PROTO_ATTESTATION_H
 
 #include <internal/base/mutation.h>
+#include <internal/proto/lock.h>
 #include <internal/proto/map.h>
 #include <internal/proto/record.h>
 #include <internal/proto/wire_codec.h>
 
 #define ATTESTATION_SIZE           100u
 #define ATTESTATION_STATEMENT_SIZE 112u
+#define ATTESTATION_SUBJECT_SIZE   68u /* the end of a statement, from `collection` on */
+#define ATTESTATION_DATE_AT        24u /* in a digest */
 /* This limits how long a frame blocks a shard: checking this many signatures takes about 4 ms. */
 #define ATTESTATIONS_PER_FRAME_MAX 32u
 
@@ -43,7 +47,11 @@ enum attestation_kind {
     ATTESTATION_SUSPECT_PROMISE = 3, /* like ATTESTATION_PROMISE, but the signer is suspect (R3) */
     /* The signer, which may be any node, reports the times of its logical clocks (R15). The times
      * are stored in the subject's key hash, and the rest of the subject is zero. */
-    ATTESTATION_CLOCK = 4
+    ATTESTATION_CLOCK = 4,
+    /* The signer, which may be any node, has promised the subjects of a voucher (voucher.h). The
+     * subject's digest is their SHA-256, and the rest of it is zero. */
+    ATTESTATION_VOUCHER = 5,
+    ATTESTATION_SUSPECT_VOUCHER = 6
 };
 
 /* What an attestation is about. The map supplies the rest of the statement. */
@@ -64,8 +72,10 @@ static inline uint8_t attestation_kind(const uint8_t attestation[ATTESTATION_SIZ
 
 /* --- Statements ------------------------------------------------------------------------------- */
 
-/* Computes the digest of a record, whose value must be present. Returns 0 or -ENOMEM. */
-static inline int attestation_digest(const struct crypto *crypto, const struct record *record,
+/* Computes the digest of a record, whose value must be present. `lock` is that of its collection.
+ * Returns 0 or -ENOMEM. */
+static inline int attestation_digest(const struct crypto *crypto, struct lock lock,
+                                     const struct record *record,
                                      uint8_t ret_digest[CRYPTO_DIGEST_SIZE])
 {
     uint8_t prefix[KHO_RECORD_PREFIX_MAX];
@@ -74,7 +84,10 @@ static inline int attestation_digest(const struct crypto *crypto, const struct r
     const struct crypto_bytes parts[] = {{prefix, record_encode_header(&unversioned, prefix)},
                                          {record->value, record->stored_len}};
     bool with_value = record->stored_len > 0 && !KHO_MUTATION(attestation_value);
-    return crypto->digest(parts, with_value ? 2 : 1, ret_digest);
+    int status = crypto->digest(parts, with_value ? 2 : 1, ret_digest);
+    if (lock.period_s != 0)
+        lock_date_encode(lock_date_of(lock, record), ret_digest + ATTESTATION_DATE_AT);
+    return status;
 }
 
 /* Fills in the key, version and digest of `record`, to be attested. Returns 0 or -ENOMEM. */
@@ -87,7 +100,17 @@ static inline int attestation_subject_of(const struct crypto *crypto, const stru
     key->collection = record->collection;
     key->partition = key_locate(&scheme, record->key, record->key_len, &key->hash);
     ret_subject->version = record->version;
-    return attestation_digest(crypto, record, ret_subject->digest);
+    return attestation_digest(crypto, lock_find(map, record->collection), record,
+                              ret_subject->digest);
+}
+
+static inline void attestation_subject_encode(const struct attestation_subject *subject,
+                                              uint8_t to[ATTESTATION_SUBJECT_SIZE])
+{
+    wire_probe_request_encode(&subject->key, to);
+    kho_store64(to + 24, subject->version.counter);
+    kho_store32(to + 32, subject->version.writer);
+    memcpy(to + 36, subject->digest, CRYPTO_DIGEST_SIZE);
 }
 
 static inline void attestation_statement(const struct map *map, uint8_t kind,
@@ -99,10 +122,7 @@ static inline void attestation_statement(const struct map *map, uint8_t kind,
     memcpy(to + 12, map->cluster.bytes, 16);
     kho_store64(to + 28, KHO_MUTATION(attestation_epoch) ? 0 : map->epoch);
     kho_store64(to + 36, KHO_MUTATION(attestation_epoch) ? 0 : map->hash);
-    wire_probe_request_encode(&subject->key, to + 44);
-    kho_store64(to + 68, subject->version.counter);
-    kho_store32(to + 76, subject->version.writer);
-    memcpy(to + 80, subject->digest, CRYPTO_DIGEST_SIZE);
+    attestation_subject_encode(subject, to + 44);
 }
 
 /* Signs a statement as the node with the index `node` in the map. Returns 0 or -ENOMEM. */
@@ -136,7 +156,7 @@ static inline int attestation_verify(const struct crypto *crypto, const struct m
 
     if (attestation[3] != 0 || node >= map->node_count || partition >= map->partitions)
         return KHO_ESIGNATURE;
-    if (attestation_kind(attestation) != ATTESTATION_CLOCK &&
+    if (attestation_kind(attestation) < ATTESTATION_CLOCK &&
         !map_is_replica_in_any_placement(map, partition, replicas, node) &&
         !KHO_MUTATION(attestation_replica))
         return KHO_ESIGNATURE;

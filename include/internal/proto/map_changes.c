@@ -225,6 +225,9 @@ static void collections_compare(struct changes *changes)
             old.keep_deletes_s != collection.keep_deletes_s ||
             old.quota_bytes != collection.quota_bytes)
             add(changes, "settings of collection '%s' changed", collection.name);
+        if (old.locked_for_s != collection.locked_for_s)
+            add(changes, "collection '%s' locked for %u s", collection.name,
+                collection.locked_for_s);
     }
 }
 

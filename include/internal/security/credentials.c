@@ -62,12 +62,22 @@ static int leave(int status)
     return status;
 }
 
+/* EVP_sha256() would look the algorithm up for each digest, which costs more than a small one. */
+static EVP_MD *sha256;
+static CRYPTO_ONCE sha256_once = CRYPTO_ONCE_STATIC_INIT;
+
+static void sha256_fetch(void)
+{
+    sha256 = EVP_MD_fetch(NULL, "SHA256", NULL);
+}
+
 static int crypto_digest(const struct crypto_bytes *parts, size_t count,
                          uint8_t ret_digest[CRYPTO_DIGEST_SIZE])
 {
     enter();
     EVP_MD_CTX *context = EVP_MD_CTX_new();
-    bool done = context != NULL && EVP_DigestInit_ex(context, EVP_sha256(), NULL) == 1;
+    bool done = context != NULL && CRYPTO_THREAD_run_once(&sha256_once, sha256_fetch) == 1 &&
+                EVP_DigestInit_ex(context, sha256 != NULL ? sha256 : EVP_sha256(), NULL) == 1;
     for (size_t i = 0; done && i < count; i++)
         done = EVP_DigestUpdate(context, parts[i].data, parts[i].len) == 1;
     done = done && EVP_DigestFinal_ex(context, ret_digest, NULL) == 1;

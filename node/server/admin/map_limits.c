@@ -5,6 +5,8 @@
  * maps may keep that value. */
 #include "node/server/admin/map_limits.h"
 
+#include <internal/proto/map_lock.h>
+
 enum {
     /* The limit on epochs rises with the clock (map_epoch_limit()). If a map's epoch is too high
      * now but will be allowed within this many seconds, the sender gets KHO_EBUSY and may retry. */
@@ -100,6 +102,27 @@ static const char *legal_hold_refusal(const struct map *current, const struct ma
     return NULL;
 }
 
+/* Applies map_lock.h (R20). As with a hold, a skipped map may have unpinned the collection. */
+static const char *lock_refusal(const struct map *current, const struct map *next,
+                                enum map_trust trust)
+{
+    const char *reason = NULL;
+    if (next->epoch != current->epoch + 1 && trust != MAP_PROPOSED)
+        return NULL;
+    for (uint32_t i = 0; current->has_locks && reason == NULL && i < current->collection_count;
+         i++) {
+        struct map_collection before, after, successor;
+        map_collection(current, i, &before);
+        const int named = map_collection_by_name(next, before.name);
+        if (named >= 0)
+            map_collection(next, (uint32_t)named, &successor);
+        reason =
+            map_lock_refusal(&before, map_find_collection(next, before.id, &after) ? &after : NULL,
+                             named >= 0 ? &successor : NULL);
+    }
+    return reason;
+}
+
 /* Refuses a map that gives an existing replica a new `since`, the epoch in which it became a
  * replica of a partition. A node discards the partition's records if `since` rises. That is correct
  * only if the node stopped being a replica in between, which cannot happen between two consecutive
@@ -162,6 +185,8 @@ static const char *fields_refusal(const struct map *current, const struct map *n
         reason = collections_refusal(current, next);
     if (reason == NULL && current != NULL)
         reason = legal_hold_refusal(current, next, trust);
+    if (reason == NULL && current != NULL)
+        reason = lock_refusal(current, next, trust);
     if (reason != NULL || current == NULL)
         return reason;
 

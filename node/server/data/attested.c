@@ -50,8 +50,8 @@ int attested_check_signer(const struct server *server)
     return 0;
 }
 
-static int sign(struct server *server, enum attestation_kind kind,
-                const struct attestation_subject *subject, uint8_t *ret_attestation)
+int attested_sign(struct server *server, enum attestation_kind kind,
+                  const struct attestation_subject *subject, uint8_t *ret_attestation)
 {
     int self = store_map_self(server->store), status = attested_check_signer(server);
     if (status != 0)
@@ -68,7 +68,7 @@ int attested_sign_record(struct conn *conn, const struct record *record,
     int status = subject_of(conn, record, &subject);
     if (status != 0)
         return status;
-    return sign(server_of(conn), ATTESTATION_RECORD, &subject, ret_attestation);
+    return attested_sign(server_of(conn), ATTESTATION_RECORD, &subject, ret_attestation);
 }
 
 int attested_sign_promise(struct conn *conn, const struct wire_attested_prepare *prepare,
@@ -77,9 +77,9 @@ int attested_sign_promise(struct conn *conn, const struct wire_attested_prepare 
     struct server *server = server_of(conn);
     struct attestation_subject subject = prepare->record;
     subject.version = prepare->ballot;
-    return sign(server,
-                store_suspect(server->store) ? ATTESTATION_SUSPECT_PROMISE : ATTESTATION_PROMISE,
-                &subject, ret_attestation);
+    return attested_sign(
+        server, store_suspect(server->store) ? ATTESTATION_SUSPECT_PROMISE : ATTESTATION_PROMISE,
+        &subject, ret_attestation);
 }
 
 int attested_sign_clocks(struct conn *conn, uint8_t statement[WIRE_CLOCK_STATEMENT])
@@ -88,7 +88,8 @@ int attested_sign_clocks(struct conn *conn, uint8_t statement[WIRE_CLOCK_STATEME
     if (store_map(conn->shared->store)->security.level == KHO_SECURITY_OFF)
         return 0;
     attested_charge(conn, 1);
-    return sign(server_of(conn), ATTESTATION_CLOCK, &subject, statement + WIRE_CLOCK_TIMES);
+    return attested_sign(server_of(conn), ATTESTATION_CLOCK, &subject,
+                         statement + WIRE_CLOCK_TIMES);
 }
 
 /* --- Checking --------------------------------------------------------------------------------- */
@@ -134,8 +135,10 @@ static void promise_count_add(struct promise_count *count, struct attestations p
         if (attestation_node(attestation) != node)
             continue;
         count->signers++;
-        count->votes += attestation_kind(attestation) != ATTESTATION_SUSPECT_PROMISE ||
-                        KHO_MUTATION(rewrite_suspects);
+        const uint8_t kind = attestation_kind(attestation);
+        count->votes +=
+            (kind != ATTESTATION_SUSPECT_PROMISE && kind != ATTESTATION_SUSPECT_VOUCHER) ||
+            KHO_MUTATION(rewrite_suspects);
         if (!KHO_MUTATION(rewrite_distinct))
             return;
     }
@@ -151,17 +154,18 @@ static bool placement_has_promised(struct map_placement placement, struct attest
     return count.votes >= quorum || count.signers == placement.count;
 }
 
+bool attested_by_quorum(const struct map *map, uint32_t partition, uint32_t replicas,
+                        struct attestations proof)
+{
+    return placement_has_promised(map_current_placement(map, partition, replicas), proof) &&
+           (placement_has_promised(map_previous_placement(map, partition, replicas), proof) ||
+            KHO_MUTATION(rewrite_both_placements));
+}
+
 static int check_promises(struct server *server, uint32_t replicas,
                           const struct attestation_subject *subject, struct attestations proof)
 {
-    const struct map *map = store_map(server->store);
-    uint32_t partition = subject->key.partition;
-
-    /* During a rebalance, the promises must form a quorum in both placements (R8.4). */
-    if (!placement_has_promised(map_current_placement(map, partition, replicas), proof))
-        return KHO_ESIGNATURE;
-    if (!placement_has_promised(map_previous_placement(map, partition, replicas), proof) &&
-        !KHO_MUTATION(rewrite_both_placements))
+    if (!attested_by_quorum(store_map(server->store), subject->key.partition, replicas, proof))
         return KHO_ESIGNATURE;
 
     /* The counts above trust the signers that the attestations name. Now verify each of them, which

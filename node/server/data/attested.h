@@ -13,6 +13,8 @@ void attested_charge(struct conn *conn, uint32_t signatures);
 /* These write an attestation by this node, which must have a signed map. They return 0, -ENOMEM,
  * or KHO_ENODENAME if the node's certificate is that of another node. The record must have its
  * value. */
+int attested_sign(struct server *server, enum attestation_kind kind,
+                  const struct attestation_subject *subject, uint8_t *ret_attestation);
 int attested_sign_record(struct conn *conn, const struct record *record,
                          uint8_t ret_attestation[ATTESTATION_SIZE]);
 int attested_sign_promise(struct conn *conn, const struct wire_attested_prepare *prepare,
@@ -26,6 +28,10 @@ int attested_check_prepare(struct conn *conn, const struct access_policy *policy
  * collection. Returns 0, KHO_EDENIED (if `copy` is set), KHO_ESIGNATURE or -ENOMEM. */
 int attested_check_write(struct conn *conn, const struct access_policy *policy,
                          const struct record *record, bool copy, struct attestations proof);
+/* Returns true if the signers that `proof` names are a quorum as in R8.4, in both placements. It
+ * checks no signature. */
+bool attested_by_quorum(const struct map *map, uint32_t partition, uint32_t replicas,
+                        struct attestations proof);
 /* Returns 0 if the node may sign statements under its map. Otherwise it returns KHO_EUNSIGNED,
  * KHO_EINCARNATION or KHO_ENODENAME. */
 int attested_check_signer(const struct server *server);

@@ -17,6 +17,7 @@
 #include "node/rpc/request.h"
 #include "node/server/data/attested.h"
 #include "node/server/data/handle_write.h"
+#include "node/server/data/vouched.h"
 
 #include <internal/proto/value_codec.h>
 
@@ -192,9 +193,14 @@ static void large_write(struct conn *conn, struct request *request)
     int32_t status = KHO_EEPOCHOLD;
     if (server_epoch(server) == request->epoch) {
         bool matches = value_check_end(large_hash_state(request), &record);
-        status = matches ? handle_write_record(conn, &policy, 0, &record, request->flags, &preamble,
-                                               &sequence)
-                         : KHO_ECHECKSUM;
+        struct vouchers vouchers = {.count = 0};
+        if ((request->flags & KHO_FRAME_VOUCHED) != 0)
+            (void)vouchers_decode(request->body + offset, (uint32_t)used, &vouchers);
+        status = matches ? vouched_begin(conn, &vouchers, 1) : KHO_ECHECKSUM;
+        if (status == 0)
+            status = handle_write_record(conn, &policy, 0, &record, request->flags, &preamble,
+                                         &sequence);
+        vouched_end(server);
         request_body_release(request);
         if (status != 0)
             request_respond_statuses(request, &status);
@@ -240,7 +246,8 @@ enum frame_result handle_data(struct conn *conn, const struct wire_header *heade
 
     /* Wait before the bytes are copied, because a frame that waits is dispatched again. */
     bool is_repair = (request->flags & KHO_FRAME_COPY) != 0;
-    if (last && (request->flags & KHO_FRAME_ATTESTED) != 0 && !backpressure_check_signatures(conn))
+    if (last && (request->flags & (KHO_FRAME_ATTESTED | KHO_FRAME_VOUCHED)) != 0 &&
+        !backpressure_check_signatures(conn))
         return FRAME_WAIT;
     if (last && !backpressure_check_store(conn, request->body_len, 1, is_repair))
         return FRAME_WAIT;

@@ -3,8 +3,8 @@
  *
  * The store decides at once, and normally the response follows at once too. If the durable promise
  * mark does not cover the promises yet, the response waits in server->awaiting_mark. The connection
- * goes on serving other requests meanwhile. An attested PREPARE gets signed promises (R11), which
- * wait in the same way.
+ * goes on serving other requests meanwhile. An attested PREPARE gets signed promises (R11), and a
+ * vouched one a voucher (R20), which wait in the same way.
  *
  * If the mark cannot be stored, or there is no memory to wait for it, a PREPARE reports its
  * promises as refused and a FENCE gets the error. If the disk is full, a PREPARE gets the error
@@ -17,13 +17,19 @@
 #include "node/rpc/request.h"
 #include "node/server/data/attested.h"
 #include "node/server/data/handle_probe.h"
+#include "node/server/data/locked.h"
 #include "node/server/data/quota.h"
+#include "node/server/data/vouched.h"
 
 #include <assert.h>
 #include <errno.h>
 
 static_assert(KHO_FRAME_ENTRIES_MAX * WIRE_PREPARE_RESPONSE <= KHO_FRAME_RAW_MAX,
               "the responses to a PREPARE fit in server->raw_blocks");
+static_assert(VOUCHER_SUBJECTS_MAX * (WIRE_PREPARE_RESPONSE + ATTESTATION_SUBJECT_SIZE) +
+                      VOUCHER_HEADER <=
+                  KHO_FRAME_RAW_MAX,
+              "so do those with a voucher");
 
 static void await_mark(struct request *request, uint64_t mark)
 {
@@ -33,18 +39,31 @@ static void await_mark(struct request *request, uint64_t mark)
 
 /* --- PREPARE ---------------------------------------------------------------------------------- */
 
-static uint32_t prepare_response_size(const struct request *request)
+static bool is_vouched(uint8_t flags)
 {
-    return (request->flags & KHO_FRAME_ATTESTED) != 0 ? WIRE_ATTESTED_PREPARE_RESPONSE
-                                                      : WIRE_PREPARE_RESPONSE;
+    return (flags & KHO_FRAME_VOUCHED) != 0;
 }
 
-static bool prepare_valid(const uint8_t *body, uint32_t len, uint32_t count, bool attested)
+static uint32_t prepare_response_size(const struct request *request)
+{
+    return request->flags == KHO_FRAME_ATTESTED ? WIRE_ATTESTED_PREPARE_RESPONSE
+                                                : WIRE_PREPARE_RESPONSE;
+}
+
+/* Returns the size of the response's whole body. */
+static uint32_t prepare_body_size(const struct request *request)
+{
+    return request->count * prepare_response_size(request) +
+           (is_vouched(request->flags) ? voucher_size(request->count) : 0);
+}
+
+static bool prepare_valid(const uint8_t *body, uint32_t len, uint32_t count, uint8_t flags)
 {
     struct wire_prepare_request plain;
     struct wire_attested_prepare entry;
-    uint32_t size = attested ? WIRE_ATTESTED_PREPARE_REQUEST : WIRE_PREPARE_REQUEST;
-    if (len != count * size)
+    const bool attested = (flags & KHO_FRAME_ATTESTED) != 0;
+    const uint32_t size = wire_prepare_entry_size(flags);
+    if (len != count * size || (is_vouched(flags) && (count < 1 || count > VOUCHER_SUBJECTS_MAX)))
         return false;
     for (uint32_t at = 0; at < len; at += size)
         if ((attested ? wire_attested_prepare_decode(body + at, &entry)
@@ -53,11 +72,42 @@ static bool prepare_valid(const uint8_t *body, uint32_t len, uint32_t count, boo
     return true;
 }
 
-/* Promises or refuses the ballots of at most STORE_LOOKUP_BATCH entries, and encodes their
- * responses. Returns the promise mark that must be durable before those are sent. */
-static uint64_t prepare_group(struct conn *conn, struct access_policy *policy, const uint8_t *body,
-                              uint32_t first, uint32_t count, uint8_t *to)
+/* Returns the digest in an entry of a vouched PREPARE. */
+static const uint8_t *entry_digest(const uint8_t *entry, uint8_t flags)
 {
+    return entry + wire_prepare_entry_size(flags) - CRYPTO_DIGEST_SIZE;
+}
+
+/* Returns WIRE_PROMISED if the lock allows the promise that the encoded `entry` asks for. */
+static enum wire_refusal lock_refusal(struct conn *conn, const struct access_policy *policy,
+                                      const uint8_t *entry, uint8_t flags, struct version ballot,
+                                      const struct wire_probe_response *probe)
+{
+    struct wire_attested_prepare base;
+    const bool has_base = (flags & KHO_FRAME_ATTESTED) != 0;
+    if (has_base && (wire_attested_prepare_decode(entry, &base) != 0 ||
+                     attested_check_prepare(conn, policy, &base) != 0))
+        return WIRE_REFUSED_UNABLE;
+    return locked_judge_promise(server_of(conn), policy->lock, probe, ballot,
+                                entry_digest(entry, flags), has_base ? &base.record : NULL);
+}
+
+static void voucher_list(uint8_t *voucher, uint32_t index,
+                         const struct wire_prepare_request *request, const uint8_t *digest)
+{
+    struct attestation_subject subject = {.key = request->key, .version = request->ballot};
+    memcpy(subject.digest, digest, sizeof subject.digest);
+    attestation_subject_encode(&subject, voucher + voucher_size(index));
+}
+
+/* Promises or refuses the ballots of at most STORE_LOOKUP_BATCH entries of a frame with these
+ * `flags`, and encodes their responses. Unless `voucher` is NULL, it lists the promises there.
+ * Returns the promise mark that must be durable before they are sent. */
+static uint64_t prepare_group(struct conn *conn, struct access_policy *policy, const uint8_t *body,
+                              uint8_t flags, uint32_t first, uint32_t count, uint8_t *to,
+                              uint8_t *voucher)
+{
+    const size_t size = wire_prepare_entry_size(flags);
     struct server *server = server_of(conn);
     struct wire_prepare_request entries[STORE_LOOKUP_BATCH];
     struct wire_probe_request keys[STORE_LOOKUP_BATCH];
@@ -74,8 +124,7 @@ static uint64_t prepare_group(struct conn *conn, struct access_policy *policy, c
                                                                           : fullness;
 
     for (uint32_t i = 0; i < count; i++) {
-        int error =
-            wire_prepare_request_decode(body + (size_t)i * WIRE_PREPARE_REQUEST, &entries[i]);
+        int error = wire_prepare_request_decode(body + i * size, &entries[i]);
         KHO_ASSERT(error == 0);
         keys[i] = entries[i].key;
         store_prefetch_promise(server->store, &keys[i]);
@@ -90,7 +139,11 @@ static uint64_t prepare_group(struct conn *conn, struct access_policy *policy, c
 
         /* The lookup reports a key of an unknown collection as absent, so its result alone does not
          * show whether a promise is allowed. */
-        if (access_policy(conn, policy, keys[i].collection, ACCESS_DELETE) == 0) {
+        if (access_policy(conn, policy, keys[i].collection, ACCESS_DELETE) == 0)
+            response.refusal = voucher == NULL ? WIRE_PROMISED
+                                               : lock_refusal(conn, policy, body + i * size, flags,
+                                                              entries[i].ballot, &probes[i]);
+        if (response.refusal == WIRE_PROMISED) {
             store_promise(server->store, &entries[i], &proposer, &probes[i], server->shared.now,
                           &response);
 
@@ -115,6 +168,8 @@ static uint64_t prepare_group(struct conn *conn, struct access_policy *policy, c
         else if (entries[i].release)
             gathering_note_release(conn);
 
+        if (response.refusal == WIRE_PROMISED && voucher != NULL)
+            voucher_list(voucher, first + i, &entries[i], entry_digest(body + i * size, flags));
         if (response.refusal == WIRE_REFUSED_WAIT)
             account_discount_refusal(&conn->shared->accounts, conn->account);
         wire_prepare_response_encode(&response, to + (size_t)i * WIRE_PREPARE_RESPONSE);
@@ -167,7 +222,7 @@ static uint64_t prepare_entries(struct conn *conn, const struct wire_header *hea
 {
     struct access_policy policy = {0};
     uint64_t mark = 0;
-    if ((header->flags & KHO_FRAME_ATTESTED) != 0) {
+    if (header->flags == KHO_FRAME_ATTESTED) {
         attested_charge(conn, 2u * header->count); /* each entry: one check, one signing */
         for (size_t i = 0; i < header->count; i++)
             mark = kho_max(mark,
@@ -176,10 +231,20 @@ static uint64_t prepare_entries(struct conn *conn, const struct wire_header *hea
         return mark;
     }
 
+    uint8_t *voucher =
+        is_vouched(header->flags) ? to + (size_t)header->count * WIRE_PREPARE_RESPONSE : NULL;
+    if (voucher != NULL) {
+        memset(voucher, 0, voucher_size(header->count));
+        kho_store32(voucher + ATTESTATION_SIZE, header->count);
+        attested_charge(conn, (header->flags & KHO_FRAME_ATTESTED) != 0 ? header->count : 0);
+    }
+
+    const size_t size = wire_prepare_entry_size(header->flags);
     for (size_t i = 0; i < header->count; i += STORE_LOOKUP_BATCH) {
         uint32_t group = (uint32_t)kho_min(STORE_LOOKUP_BATCH, header->count - i);
-        mark = kho_max(mark, prepare_group(conn, &policy, body + i * WIRE_PREPARE_REQUEST,
-                                           (uint32_t)i, group, to + i * WIRE_PREPARE_RESPONSE));
+        mark =
+            kho_max(mark, prepare_group(conn, &policy, body + i * size, header->flags, (uint32_t)i,
+                                        group, to + i * WIRE_PREPARE_RESPONSE, voucher));
     }
     return mark;
 }
@@ -208,12 +273,25 @@ static void prepare_confirm(const struct request *request, uint8_t *responses, b
     }
 }
 
+static bool has_promise(const struct request *request, const uint8_t *responses)
+{
+    struct wire_prepare_response response = {.refusal = WIRE_REFUSED_UNABLE};
+    for (size_t i = 0; i < request->count && response.refusal != WIRE_PROMISED; i++)
+        wire_prepare_response_decode(responses + i * WIRE_PREPARE_RESPONSE, &response);
+    return response.refusal == WIRE_PROMISED;
+}
+
 /* Sends the encoded responses and ends the request. `status` is 0 if the promises are durable. If
  * the disk is too full to store them, or a key could not be audited, the whole frame fails, so that
  * the client can report that cause. */
 static void prepare_finish(struct request *request, uint8_t *responses, int status)
 {
-    uint32_t bytes = request->count * prepare_response_size(request);
+    uint32_t bytes = prepare_body_size(request);
+    uint8_t *voucher = responses + (size_t)request->count * WIRE_PREPARE_RESPONSE;
+
+    /* A voucher is signed only once its promises are durable, and is useless without any. */
+    if (status == 0 && is_vouched(request->flags) && has_promise(request, responses))
+        status = vouched_sign(request->conn, voucher);
     prepare_confirm(request, responses, status == 0);
     if (status == KHO_ENOSPACE || status == KHO_EAUDIT) {
         request_respond(request, status);
@@ -236,7 +314,7 @@ enum frame_result handle_prepare(struct conn *conn, const struct wire_header *he
 {
     struct server *server = server_of(conn);
     uint8_t *responses = server->raw_blocks;
-    if (!prepare_valid(body, len, header->count, (header->flags & KHO_FRAME_ATTESTED) != 0))
+    if (!prepare_valid(body, len, header->count, header->flags))
         return FRAME_MALFORMED;
 
     struct request *request = request_begin(conn, header);
@@ -245,7 +323,7 @@ enum frame_result handle_prepare(struct conn *conn, const struct wire_header *he
 
     uint64_t mark = prepare_entries(conn, header, body, responses);
     request->tally = server->metrics.frame; /* copy the errors that prepare_entries() counted */
-    uint32_t bytes = header->count * prepare_response_size(request);
+    uint32_t bytes = prepare_body_size(request);
 
     /* A promise may be reported only once a restart would keep it (R8.3). Responses that must wait
      * for that are copied, because the next frame reuses server->raw_blocks. */

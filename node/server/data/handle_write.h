@@ -23,7 +23,8 @@ struct write_preamble {
     uint64_t purge_generation;
     struct attestations proof; /* with KHO_FRAME_ATTESTED: the signed promises for the record */
 };
-/* Decodes a record's preamble in a frame with these flags. Returns its size, or KHO_EMALFORMED. */
+/* Decodes a record's preamble in a frame with these flags, or skips the vouchers of a WRITE_LARGE.
+ * Returns its size, or KHO_EMALFORMED. */
 int handle_write_preamble(const uint8_t *from, uint32_t len, uint8_t flags,
                           struct write_preamble *ret_preamble);
 

@@ -30,5 +30,6 @@ extern const struct model model_rollback;
 extern const struct model model_snapshots;
 extern const struct model model_restarts;
 extern const struct model model_relay;
+extern const struct model model_locks;
 
 #endif

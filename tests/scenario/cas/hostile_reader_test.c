@@ -350,9 +350,9 @@ static void test_digest_covers_value(void **state)
     uint8_t digests[2][CRYPTO_DIGEST_SIZE];
     struct record record = with_value((struct record){.key = body, .key_len = 1}, "old", 3);
     fake_crypto_init(&reader, KHO_ROLE_SERVICE, "reader", 0);
-    assert_int_equal(attestation_digest(&reader.crypto, &record, digests[0]), 0);
+    assert_int_equal(attestation_digest(&reader.crypto, (struct lock){0}, &record, digests[0]), 0);
     record.value = (const uint8_t *)"bad";
-    assert_int_equal(attestation_digest(&reader.crypto, &record, digests[1]), 0);
+    assert_int_equal(attestation_digest(&reader.crypto, (struct lock){0}, &record, digests[1]), 0);
     assert_memory_not_equal(digests[0], digests[1], CRYPTO_DIGEST_SIZE);
 }
 

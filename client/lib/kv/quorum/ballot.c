@@ -40,6 +40,7 @@
 #include "client/lib/kv/quorum/unconfirmed.h"
 #include "client/lib/kv/replica/proof.h"
 #include "client/lib/kv/replica/replica_op.h"
+#include "client/lib/kv/replica/vouching.h"
 #include "client/lib/kv/replica/write_block.h"
 #include "client/lib/rpc/clock_relay.h"
 
@@ -65,10 +66,11 @@ struct ballot_view {
     replica_mask_t sent;    /* the request was sent exactly once, and has no response yet */
 };
 
-/* Returns true if a replica refused a proposal only because its ballot has become too low. */
+/* Returns true if a replica refused a proposal only because its ballot has become too low, or
+ * because it has an unfinished write that a rewrite can overrule (R20). */
 static bool ballot_was_overtaken(int status)
 {
-    return status == KHO_EPROMISED || status == KHO_ESTALE;
+    return status == KHO_EPROMISED || status == KHO_ESTALE || status == KHO_ELOCKED;
 }
 
 /* Returns true if the ballot should have the promises of all replicas. A receipt needs an erasure's
@@ -227,18 +229,27 @@ void ballot_prepare(struct client *client, struct key_op *key_op, uint64_t wall_
     }
 }
 
-void ballot_prepare_encode(const struct key_op *key_op, uint8_t *to)
+void ballot_prepare_encode(const struct replica_op *replica_op, uint8_t *to)
 {
+    const struct key_op *key_op = replica_op->key_op;
     const struct ballot *ballot = ballot_of(key_op);
-    if (key_op->attested) {
-        proof_prepare_encode(key_op, ballot->version, to);
+    if (replica_op->vouched)
+        memcpy(to + wire_prepare_entry_size(replica_op_frame_flags(replica_op)) -
+                   CRYPTO_DIGEST_SIZE,
+               vouching_digest(key_op), CRYPTO_DIGEST_SIZE);
+
+    /* A write that proves its base holds its own record again, and has a bound like any other. */
+    if (replica_op->attested)
+        proof_prepare_encode(key_op, replica_op->vouched ? ballot->bound : key_op->record.version,
+                             ballot->version, to);
+    if (replica_op->attested && !replica_op->vouched)
         return;
-    }
+
     struct wire_prepare_request request = {
         .key = {key_op->call->collection, key_op->partition, key_op->hash},
         .ballot = ballot->version,
         .release = key_op->state == KEY_OP_BACKING_OFF,
-        .insist = ballot->insist && key_op->state == KEY_OP_PREPARING,
+        .insist = ballot->insist && key_op->state == KEY_OP_PREPARING && !replica_op->attested,
         .bound = ballot->bound.counter,
     };
     wire_prepare_request_encode(&request, to);
@@ -294,15 +305,24 @@ static void ballot_note_refusal(struct client *client, struct replica_op *replic
     KHO_ASSERT(refusal != WIRE_PROMISED && key_op->state == KEY_OP_PREPARING);
     if (probe->state != WIRE_UNKNOWN && probe->version.counter < KHO_COUNTER_CEILING)
         ballot->unpromised = version_max(ballot->unpromised, probe->version);
-    if (refusal == WIRE_REFUSED_UNABLE) {
+
+    /* A replica that finds the base itself locked would refuse every ballot. */
+    const bool is_final = refusal == WIRE_REFUSED_LOCKED && writer_of(key_op)->has_base &&
+                          versions_equal(probe->version, ballot->bound);
+    if (is_final) {
+        replica_op_note_error(client, replica_op, KHO_ELOCKED);
+        key_op->error = KHO_ELOCKED;
+    }
+    if (refusal == WIRE_REFUSED_UNABLE || is_final) {
         replica_op->report = REPORT_UNKNOWN;
         return;
     }
     replica_op_note_error(client, replica_op,
                           refusal == WIRE_REFUSED_TOO_FAR ? KHO_ETOOFAR : KHO_EPROMISED);
     ballot_contend(ballot, refusal == WIRE_REFUSED_BALLOT ? BALLOT_OVERTAKEN : BALLOT_CONTENDED);
-    writer_of(key_op)->must_read |=
-        refusal == WIRE_REFUSED_BOUND || ballot_key_exists(key_op, probe);
+    writer_of(key_op)->must_read |= refusal == WIRE_REFUSED_BOUND ||
+                                    refusal == WIRE_REFUSED_LOCKED ||
+                                    ballot_key_exists(key_op, probe);
 }
 
 static void ballot_note_position(struct ballot *ballot,
@@ -400,7 +420,7 @@ static bool ballot_misses_version(const struct key_op *key_op)
         return false;
     if (ballot->kind == BALLOT_REWRITE)
         return !ballot->passes_over;
-    return key_op_requirement(key_op).kind != KHO_ALWAYS ||
+    return key_op_is_conditional(key_op) ||
            version_compare(ballot->unpromised, ballot_lowest(key_op)) >= 0;
 }
 
@@ -518,6 +538,8 @@ void ballot_note_write_response(struct client *client, struct replica_op *replic
         key_op->error = status;
     if (ballot_was_overtaken(status))
         ballot_contend(ballot, BALLOT_OVERTAKEN);
+    if (status == KHO_ELOCKED)
+        writer_of(key_op)->must_read = true;
 
     /* KHO_EPROMISED can mean that too many writes are in flight, so the window shrinks. A refusal
      * after the write has succeeded is from a lagging replica, and does not count. */

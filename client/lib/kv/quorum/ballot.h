@@ -24,7 +24,7 @@ enum ballot_outcome ballot_check_clocks(struct client *client, struct key_op *ke
 void ballot_prepare(struct client *client, struct key_op *key_op, uint64_t wall_ms,
                     struct kho_now now);
 /* Encodes the entry of a PREPARE request for one of the key op's replicas. */
-void ballot_prepare_encode(const struct key_op *key_op, uint8_t *to);
+void ballot_prepare_encode(const struct replica_op *replica_op, uint8_t *to);
 /* Records a promise or a refusal. Sets `must_read` if a refusal suggests a false condition. */
 void ballot_note_prepare_response(struct client *client, struct replica_op *replica_op,
                                   const struct version_response *response, struct kho_now now);

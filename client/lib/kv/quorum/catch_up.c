@@ -25,7 +25,7 @@ bool catch_up_can_help(const struct key_op *key_op)
     if (call->is_erasure)
         return false; /* an erasure checks the replicas itself */
     REPLICA_FOREACH (r, key_op)
-        if (r->proposal == PROPOSAL_REFUSED && r->error != KHO_EPROMISED)
+        if (r->proposal == PROPOSAL_REFUSED && r->error != KHO_EPROMISED && r->error != KHO_ELOCKED)
             return false;
     return true;
 }

@@ -11,6 +11,7 @@
  */
 #include "client/lib/kv/quorum/chosen.h"
 
+#include "client/lib/kv/quorum/locked.h"
 #include "client/lib/kv/quorum/unconfirmed.h"
 #include "client/lib/kv/replica/proof.h"
 #include "client/lib/kv/state/proposer.h"
@@ -151,7 +152,8 @@ enum reader_outcome chosen_fetch_target(struct client *client, struct key_op *ke
             return reader_fail(key_op, KHO_ECHANGED);
     }
 
-    /* A rewrite needs the value. A client that may not write also needs its attestation (R11). */
+    /* A rewrite needs the value. A client that may not write also needs its attestation (R11), and
+     * so does any service in a locked collection (R20). */
     if (version_is_zero(target->highest)) {
         /* Rewriting an absent key writes a tombstone. That cannot be attested, so it needs the
          * right to delete. Without that, the read waits for the pending responses, which may make
@@ -161,8 +163,9 @@ enum reader_outcome chosen_fetch_target(struct client *client, struct key_op *ke
             return target->pending != 0 ? READER_WAITING
                                         : reader_fail(key_op, chosen_obstacle(key_op));
         key_op->attested = false;
-    } else if (!key_op->attested && (ballot_of(key_op)->must_attest ||
-                                     !client_has_right(client, collection, KHO_RIGHT_WRITE, now))) {
+    } else if (!key_op->attested &&
+               (ballot_of(key_op)->must_attest || locked_needs_vouchers(client, key_op) ||
+                !client_has_right(client, collection, KHO_RIGHT_WRITE, now))) {
         if (proof_begin(client, key_op) != 0)
             return reader_fail(key_op, -ENOMEM);
         reader_read_again(client, key_op, now);

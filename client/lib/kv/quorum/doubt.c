@@ -79,6 +79,7 @@ static bool doubt_refusal_is_certain(int status)
     case KHO_EDENIED:
     case KHO_EQUOTA:
     case KHO_EHELD:
+    case KHO_ELOCKED:
     case KHO_EAUDIT:
     case KHO_ENOCOLLECTION:
     case KHO_EKEYSIZE:

@@ -35,14 +35,11 @@ static bool draw_has_report(const struct key_op *key_op, uint32_t k, struct kho_
            session->wall_received_ns + KHO_BALLOT_AGE_MAX_MS * MS_NS >= asked_ns;
 }
 
-/* Returns the latest time that the clocks of a quorum have reached, or 0 if too few replicas have
- * reported their time recently. One wrong clock cannot move it in either direction (R15.7).
- *
- * The client's clock stands in for a replica without a recent report. So does the replica's old
+/* The client's clock stands in for a replica without a recent report. So does the replica's old
  * report, if that gives a later time. Neither can move the result outside the range of the recent
  * reports, because those are a quorum. */
-static uint64_t draw_node_time(const struct client *client, const struct key_op *key_op,
-                               struct kho_now now)
+uint64_t draw_node_time(const struct client *client, const struct key_op *key_op,
+                        struct kho_now now)
 {
     uint64_t times[REPLICA_INDEXES_MAX], latest = 0;
     replica_mask_t recent = 0;
@@ -196,12 +193,23 @@ static struct version draw_aged(struct client *client, uint64_t floor, uint64_t 
  * - The write did not begin with a read (`own_saved`).
  * - The ballot is not ahead of `wall_ms`, or it could overrule a later delete by a client that
  *   knows only the wall clocks.
- * - The partition is not being rebalanced, because a joining replica may lack a feed's fences. */
+ * - The partition is not being rebalanced, because a joining replica may lack a feed's fences.
+ * - The collection is not locked, because only a promise is vouched for (R20). */
 static bool draw_may_skip_promises(const struct key_op *key_op, uint64_t wall_ms)
 {
-    return key_op->fresh_key && !writer_of(key_op)->own_saved && !fullness_is_suspected(key_op) &&
+    return key_op->fresh_key && key_op->call->lock.period_s == 0 && !writer_of(key_op)->own_saved &&
+           !fullness_is_suspected(key_op) &&
            ballot_of(key_op)->version.counter >> KHO_COUNTER_TIME_BITS == wall_ms &&
            (!placements_joint(key_op->placements) || KHO_MUTATION(unprepared_in_rebalance));
+}
+
+/* Returns true if the ballot must tell the nodes that its record has no lock (lock.h). Few writer
+ * ids are left then, but under a signed map, no ballot is promised twice (R11.5). */
+static bool draw_is_unlocked(const struct client *client, const struct key_op *key_op)
+{
+    const struct lock lock = key_op->call->lock;
+    return lock.period_s != 0 && map_is_signed(&client->map) &&
+           lock_class_of(lock, key_op->record.key, key_op->record.key_len) == LOCK_NONE;
 }
 
 void draw_ballot(struct client *client, struct key_op *key_op, uint64_t wall_ms, struct kho_now now)
@@ -223,6 +231,8 @@ void draw_ballot(struct client *client, struct key_op *key_op, uint64_t wall_ms,
     /* Any other ballot avoids the reserved writer ids, and keeps the bit that marks a rewrite. */
     if (draw_may_skip_promises(key_op, wall_ms))
         ballot->version.writer = KHO_WRITER_UNPREPARED;
+    else if (draw_is_unlocked(client, key_op))
+        ballot->version.writer = LOCK_NONE_WRITER + ballot->version.writer % LOCK_NONE_WRITERS;
     else if (ballot->version.writer == KHO_WRITER_UNPREPARED ||
              aged_is_near_writer(ballot->version.writer))
         ballot->version.writer ^= 1u << 30;

@@ -4,6 +4,10 @@
 
 #include "client/lib/kv/state/proposer.h"
 
+/* Returns the latest time that the clocks of a quorum have reached, or 0 if too few replicas have
+ * reported their time recently. One wrong clock cannot move it in either direction (R15.7). */
+uint64_t draw_node_time(const struct client *client, const struct key_op *key_op,
+                        struct kho_now now);
 /* Returns the nodes' time for draw_ballot(), or 0 if the replicas must first be asked for it. */
 uint64_t draw_time(const struct client *client, const struct key_op *key_op, struct kho_now now);
 /* Returns true if the reported clocks disagree, and another replica may soon decide between them.

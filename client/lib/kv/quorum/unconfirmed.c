@@ -16,8 +16,7 @@ bool unconfirmed_unneeded(const struct key_op *key_op, replica_mask_t votes)
  * value permanent, so it rather expires. */
 static uint64_t limiting_timeout_ns(const struct key_op *key_op)
 {
-    bool conditional =
-        kv_call_is_write(key_op->call) && key_op_requirement(key_op).kind != KHO_ALWAYS;
+    bool conditional = kv_call_is_write(key_op->call) && key_op_is_conditional(key_op);
     bool rewrites =
         key_op->state == KEY_OP_READING_TO_REWRITE ||
         (key_op->state == KEY_OP_PREPARING && ballot_of(key_op)->kind == BALLOT_REWRITE);

@@ -8,6 +8,7 @@
 
 #include <internal/base/quantities.h>
 
+#include "client/lib/kv/quorum/locked.h"
 #include "client/lib/kv/quorum/read.h"
 #include "client/lib/kv/replica/replica_op.h"
 
@@ -70,7 +71,7 @@ static bool writer_condition_met(const struct key_op *key_op, struct version ori
     return true;
 }
 
-enum writer_outcome writer_check_promises(struct key_op *key_op)
+enum writer_outcome writer_check_promises(const struct client *client, struct key_op *key_op)
 {
     struct key_writer *writer = writer_of(key_op);
     const struct ballot *ballot = ballot_of(key_op);
@@ -83,6 +84,9 @@ enum writer_outcome writer_check_promises(struct key_op *key_op)
     writer->must_read = writer->has_base
                             ? !versions_equal(ballot->highest, ballot->bound)
                             : !writer_condition_met(key_op, ballot->highest, ballot->highest_state);
+    if (!writer->has_base && ballot->highest_state != WIRE_ABSENT &&
+        ballot->highest_state != WIRE_TOMBSTONE)
+        writer->must_read |= key_op->call->lock.period_s != 0 && locked_applies(client, key_op);
     if (writer->must_read)
         return WRITER_MUST_READ;
 
@@ -140,7 +144,7 @@ void writer_begin_read(struct key_op *key_op)
         writer->own.lineage = memcpy(writer->own_lineage, key_op->record.lineage, KHO_LINEAGE_SIZE);
         writer->own_saved = true;
     }
-    writer->has_base = false;
+    writer->has_base = writer->proves_base = false;
     key_op->want_value = false;
 }
 
@@ -165,7 +169,7 @@ void writer_end_read(struct key_op *key_op)
     KHO_ASSERT(writer->own_saved && !key_op_needs_verdict(key_op));
     key_op->highest_version = version_max(key_op->highest_version, key_op->record.version);
     ballot_of(key_op)->bound = key_op->record.version;
-    writer->has_base = key_op_requirement(key_op).kind != KHO_ALWAYS;
+    writer->has_base = key_op_is_conditional(key_op);
     writer->parent = record_origin(&key_op->record);
     writer->must_read = false;
     proposer_of(key_op)->search = (struct chosen_search){0};

@@ -15,7 +15,7 @@ void writer_adopt_token(struct key_op *key_op);
 /* Sets up a ballot for the caller's record. */
 void writer_plan_ballot(struct key_op *key_op);
 /* Compares the promises of a quorum with the condition, and chooses the record's parent. */
-enum writer_outcome writer_check_promises(struct key_op *key_op);
+enum writer_outcome writer_check_promises(const struct client *client, struct key_op *key_op);
 /* Reads the origin of the rewritten record that the promises have reported. The origin must become
  * the new record's parent, because the earlier writer looks for it to learn whether its write was
  * applied. If no replica supplies the header in time, the record's ballot serves as the parent, so
@@ -25,7 +25,8 @@ uint64_t writer_read_parent(struct client *client, struct key_op *key_op, struct
  * parent is known, or if no other response is expected. */
 bool writer_note_parent(const struct client *client, struct key_op *key_op,
                         const struct record_response *response, struct kho_now now);
-/* Makes the key op hold the caller's record, with its lineage under the current ballot. */
+/* Makes the key op hold the caller's record, with its lineage under the current ballot. Before the
+ * promises have arrived, its parent is not final. */
 void writer_make_proposal(struct key_op *key_op);
 
 /* Saves the caller's record, which a read is about to replace. */

@@ -57,15 +57,16 @@ int proof_begin_ballot(const struct client *client, struct key_op *key_op)
 {
     KHO_ASSERT(key_op->attested && key_op->have_record);
     key_op->proof->promise_count = 0;
-    return attestation_digest(client->crypto, &key_op->record, key_op->proof->digest);
+    return attestation_digest(client->crypto, key_op->call->lock, &key_op->record,
+                              key_op->proof->digest);
 }
 
-void proof_prepare_encode(const struct key_op *key_op, struct version ballot,
-                          uint8_t to[WIRE_ATTESTED_PREPARE_REQUEST])
+void proof_prepare_encode(const struct key_op *key_op, struct version version,
+                          struct version ballot, uint8_t to[WIRE_ATTESTED_PREPARE_REQUEST])
 {
     struct wire_attested_prepare request = {
         .record.key = {key_op->call->collection, key_op->partition, key_op->hash},
-        .record.version = key_op->record.version,
+        .record.version = version,
         .attestation = key_op->proof->record,
         .ballot = ballot,
     };

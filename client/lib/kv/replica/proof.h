@@ -27,9 +27,9 @@ void proof_set_record(struct key_op *key_op, const uint8_t attestation[ATTESTATI
 /* Prepares a ballot for the key op's record, and forgets the promises for earlier ballots. Returns
  * 0 or -ENOMEM. */
 int proof_begin_ballot(const struct client *client, struct key_op *key_op);
-/* Encodes a PREPARE entry with the version, digest and attestation of the key op's record. */
-void proof_prepare_encode(const struct key_op *key_op, struct version ballot,
-                          uint8_t to[WIRE_ATTESTED_PREPARE_REQUEST]);
+/* Encodes a PREPARE entry with the digest and attestation of that record, which has `version`. */
+void proof_prepare_encode(const struct key_op *key_op, struct version version,
+                          struct version ballot, uint8_t to[WIRE_ATTESTED_PREPARE_REQUEST]);
 /* Keeps a replica's signed promise for the current ballot. */
 void proof_add_promise(struct key_op *key_op, const uint8_t attestation[ATTESTATION_SIZE]);
 

@@ -9,6 +9,8 @@
 
 #include "client/lib/kv/replica/congestion.h"
 #include "client/lib/kv/replica/proof.h"
+#include "client/lib/kv/replica/vouching.h"
+#include "client/lib/kv/state/proposer.h"
 #include "client/lib/rpc/deferral.h"
 #include "client/lib/rpc/routing.h"
 
@@ -16,12 +18,16 @@
 
 uint32_t replica_op_preamble_size(const struct replica_op *replica_op)
 {
+    if (replica_op->vouched)
+        return vouching_encode(replica_op->key_op, NULL);
     return replica_op->attested ? attestations_size(proof_of_write(replica_op))
                                 : replica_op_superseded(replica_op) * SUPERSEDED_SIZE;
 }
 
 uint32_t replica_op_preamble_encode(const struct replica_op *replica_op, uint8_t *to)
 {
+    if (replica_op->vouched)
+        return vouching_encode(replica_op->key_op, to);
     if (replica_op->attested)
         return attestations_encode(proof_of_write(replica_op), to);
 
@@ -153,12 +159,25 @@ static size_t replica_op_record_size(const struct replica_op *replica_op)
            replica_op_label_bytes(replica_op);
 }
 
+/* Chooses the flags for a request of a vouched ballot. The release of a promise has none. */
+static void replica_op_vouch(struct replica_op *replica_op)
+{
+    const struct key_op *key_op = replica_op->key_op;
+    const bool prepares =
+        replica_op->kind == REPLICA_OP_PREPARE && key_op->state == KEY_OP_PREPARING;
+    replica_op->vouched = prepares || replica_op->kind == REPLICA_OP_WRITE;
+    replica_op->attested |= prepares && writer_of(key_op)->proves_base;
+}
+
 void replica_op_submit(struct client *client, struct replica_op *replica_op,
                        enum replica_op_kind kind, struct kho_now now)
 {
     replica_op_detach(client, replica_op);
     replica_op->kind = (uint8_t)kind;
     replica_op->attested = replica_op->key_op->attested && kind != REPLICA_OP_PROBE;
+    replica_op->vouched = false;
+    if (replica_op->key_op->vouched)
+        replica_op_vouch(replica_op);
     replica_op->stage = REPLICA_OP_WAITING;
     congestion_load(client, replica_op, now);
 

@@ -15,7 +15,7 @@ void replica_op_release_large(struct client *client, struct replica_op *replica_
 void replica_op_mark_sent(struct replica_op *replica_op);
 /* Moves the op from its session's queue to the end of a frame. */
 void replica_op_sent(struct replica_op *replica_op, struct request_frame *frame);
-/* Returns the size of what precedes the record in a write, which is any attestations or
+/* Returns the size of what precedes the record in a write, which is any attestations, vouchers or
  * superseded puts. */
 uint32_t replica_op_preamble_size(const struct replica_op *replica_op);
 /* Writes what precedes the record (see replica_op_preamble_size()), and returns its size. */
@@ -35,7 +35,8 @@ static inline uint32_t replica_op_label_bytes(const struct replica_op *replica_o
 /* Returns the flags of a frame that carries the op. */
 static inline uint8_t replica_op_frame_flags(const struct replica_op *replica_op)
 {
-    return replica_op->attested ? KHO_FRAME_ATTESTED : 0;
+    return (uint8_t)((replica_op->attested ? KHO_FRAME_ATTESTED : 0) |
+                     (replica_op->vouched ? KHO_FRAME_VOUCHED : 0));
 }
 /* Records why the replica could not serve the request, for the result's detail and for the node's
  * counters and events. It does not advance the key op, but a ballot or a catch-up may later consult

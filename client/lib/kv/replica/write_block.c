@@ -11,6 +11,7 @@
 #include <internal/proto/block_codec.h>
 
 #include "client/lib/kv/replica/replica_op.h"
+#include "client/lib/kv/replica/vouching.h"
 #include "client/lib/kv/state/prefetch.h"
 
 enum {
@@ -38,7 +39,8 @@ static bool key_op_can_join_block(const struct key_op *key_op)
 static bool key_op_can_share_block(const struct key_op *key_op, const struct key_op *first)
 {
     return key_op_can_join_block(key_op) && key_op->replica_set == first->replica_set &&
-           key_op->record.collection == first->record.collection;
+           key_op->record.collection == first->record.collection &&
+           (key_op->call->lock.period_s == 0 || vouching_is_shared(key_op, first));
 }
 
 /* --- Building --------------------------------------------------------------------------------- */
@@ -215,9 +217,15 @@ uint32_t write_block_pack(struct session *session, struct request_frame *frame, 
         const struct write_block *write_block = replica_op_first(session)->key_op->write_block;
         KHO_ASSERT(write_block != NULL);
         uint32_t size = WIRE_BLOCK_HEADER + write_block->stored_len;
-        if (!request_frame_fits(frame, used + size, write_block->label_bytes, capacity) ||
-            frame->count + write_block->count > max ||
+        if (frame->count + write_block->count > max ||
             raw + write_block->raw_len > KHO_FRAME_RAW_MAX)
+            break;
+
+        /* All records of a block have the same vouchers. */
+        const struct replica_op *first = replica_op_first(session);
+        if (replica_op_frame_flags(first) != frame->request.flags ||
+            !vouching_frame_admit(frame, first->key_op, used + size, write_block->label_bytes,
+                                  capacity))
             break;
 
         struct wire_block_header header = {.raw_len = write_block->raw_len,

@@ -73,7 +73,8 @@ struct chosen_search {
 struct key_writer {
     bool must_read; /* the condition seems to be false, so the next attempt begins with a read */
     bool has_base;  /* a read showed that the record at the ballot's `bound` meets the condition */
-    bool own_saved; /* the caller's record is saved in `own` while the key op reads */
+    bool proves_base;      /* the PREPAREs carry the attestation of that record (lock.h) */
+    bool own_saved;        /* the caller's record is saved in `own` while the key op reads */
     struct version parent; /* the parent for the next proposal */
     /* The members from here on are rarely used, and are not initialised. */
     struct record own;

@@ -24,7 +24,7 @@ static bool run_may_include(const struct key_op *key_op)
         return false;
     if (call->in_ledger || call->in_objects)
         return false;
-    if (key_op_requirement(key_op).kind != KHO_ALWAYS && !KHO_MUTATION(run_ignores_condition))
+    if (key_op_is_conditional(key_op) && !KHO_MUTATION(run_ignores_condition))
         return false;
     return !key_op_in_doubt(key_op) && key_op->run == NULL &&
            key_op->record.stored_len <= RUN_VALUE_MAX;

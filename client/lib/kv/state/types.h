@@ -19,6 +19,8 @@ struct kv_call;
 struct proof;
 struct request_frame;
 struct run;
+struct voucher_set;
+struct vouching;
 struct write_block;
 struct large_write;
 
@@ -60,6 +62,7 @@ struct replica_op {
     bool was_deferred : 1; /* the shard has deferred this proposal before */
     bool maybe_stored : 1; /* a finished request may have stored the proposal (doubt.c) */
     bool unconfirmed : 1;  /* the report is from an unconfirmed shard (R16.8) */
+    bool vouched : 1;      /* the request needs a frame with KHO_FRAME_VOUCHED */
     int16_t error;       /* why the replica refused the latest request that was sent to it, or 0 */
     int16_t value_error; /* why it cannot supply the value, although it may still vote, or 0 */
     struct version version; /* what it has reported to a read */
@@ -127,6 +130,7 @@ struct key_op {
     bool queried_all : 1; /* read: every replica has been queried, or is about to be */
     bool standalone : 1;  /* write: the record is not sent in a write block */
     bool attested : 1;    /* the record is read and written with attestations (proof.h) */
+    bool vouched : 1;     /* the ballot's promises and its proposal have vouchers (vouching.h) */
     bool held : 1;        /* it is queued in client->held (congestion.h) */
     bool key_is_late : 1; /* its caller, or that of a write before it in the key queue, gave up */
     bool skipped : 1;     /* write: it has lost its turn, and waits in no queue for its end */
@@ -192,6 +196,7 @@ struct kv_call {
     enum write_class write_class; /* once the call is resolved */
     bool in_ledger;               /* the collection is a ledger, where a put may be applied twice */
     bool in_objects;              /* it is a collection of objects */
+    struct lock lock;             /* that of the collection */
     uint64_t bytes;               /* total size of keys and values */
     uint64_t run_bytes;           /* the memory of the runs that its puts own or have owned */
     char collection_name[KHO_NAME_MAX + 1];
@@ -199,6 +204,7 @@ struct kv_call {
     struct key_op *key_ops;
     struct kho_result *results;
     struct key_condition *conditions; /* NULL if no item has a condition or a token */
+    struct vouching *vouchings;       /* one per key op, or NULL until one needs vouchers */
     uint8_t *copy_at;                 /* the destination of the next item's key and value */
     struct replica_op *replica_ops;
     /* A larger array of replica ops, allocated if a later map needed more of them, or NULL. */
@@ -244,6 +250,8 @@ struct request_frame {
     uint32_t count;
     uint64_t loads[TRAFFIC_KINDS]; /* what its entries add to the session's windows */
     uint32_t label_bytes;          /* the sum of its entries' label_size() */
+    uint32_t voucher_bytes;        /* the size of the vouchers before its entries */
+    struct voucher_set *vouchers;  /* those vouchers, while a vouched write is being packed */
     uint32_t responded; /* entries answered so far; only a READ's may come out of order */
     /* READ: the large value being received. It is discarded if `large_replica_op` is NULL. */
     bool large_in_progress;
@@ -273,7 +281,7 @@ static inline bool request_frame_fits(const struct request_frame *frame, uint32_
                                       uint32_t label_bytes, uint32_t capacity)
 {
     label_bytes += frame->label_bytes;
-    return label_bytes <= UINT16_MAX && bytes + label_bytes <= capacity;
+    return label_bytes <= UINT16_MAX && frame->voucher_bytes + bytes + label_bytes <= capacity;
 }
 
 static inline bool kv_call_is_write(const struct kv_call *call)
@@ -371,6 +379,12 @@ static inline struct key_condition key_op_requirement(const struct key_op *key_o
     if (version_is_zero(condition.previous))
         return condition;
     return (struct key_condition){.kind = KHO_IF_VERSION, .version = condition.previous};
+}
+
+/* Returns true if the key's present record decides whether the write is applied. */
+static inline bool key_op_is_conditional(const struct key_op *key_op)
+{
+    return key_op_requirement(key_op).kind != KHO_ALWAYS || key_op->call->lock.period_s != 0;
 }
 
 /* Runs a statement with `r` pointing to each replica op of the key op. */

@@ -38,6 +38,7 @@ static const struct stat_metric {
     [STAT_requests_denied] = {"requests_denied_total", 1, NULL},
     [STAT_handshakes_failed] = {"handshakes_failed_total", 1, NULL},
     [STAT_writes_over_quota] = {"writes_over_quota_total", 1, NULL},
+    [STAT_writes_locked] = {"writes_locked_total", 1, NULL},
     [STAT_throttled_ms] = {"throttled_seconds_total", MILLI, NULL},
     [STAT_shed_by_limit] = {"shed_by_limit_total", 1, NULL},
     [STAT_shed_by_disk] = {"shed_by_disk_total", 1, NULL},

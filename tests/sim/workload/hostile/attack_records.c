@@ -137,7 +137,8 @@ static bool promise_request(struct hostile *h, struct node_shard *shard, struct 
         .ballot = loot->promised.version};
     struct wire_prepare_response answer;
     struct response response;
-    int rc = attestation_digest(&h->false_node.crypto, &loot->record, prepare.record.digest);
+    int rc = attestation_digest(&h->false_node.crypto, (struct lock){0}, &loot->record,
+                                prepare.record.digest);
     KHO_ASSERT(rc == 0);
     /* An old record that claims a newer version would pass for the newest one. */
     bool lies = hostile_one_in(h, 12);

@@ -21,7 +21,7 @@ static void invalid_requests_refused(void **state)
         {-EINVAL, {.tag = 1, .operation = KHO_OP_EVENT}},
         {-EINVAL, {.tag = 1, .operation = 100}},
         {-EINVAL, {.tag = 1, .operation = KHO_OP_FLUSH, .flags = 1u << 31}},
-        {-EINVAL, {.tag = 1, .operation = KHO_OP_FLUSH, .reserved[3] = 1}},
+        {-EINVAL, {.tag = 1, .operation = KHO_OP_FLUSH, .reserved[2] = 1}},
         {-EINVAL, {.tag = 1, .operation = KHO_OP_FLUSH, .flags = KHO_REQUEST_RESOLVE}},
         {-EINVAL, {.tag = 1, .operation = KHO_OP_FLUSH, .flags = KHO_REQUEST_WAIT}},
         {-EINVAL, {.tag = 1, .operation = KHO_OP_ERASE, .collection = "c", .count = 1}},

@@ -161,9 +161,9 @@ static bool is_history(size_t offset)
         {88, 4},  /* loss_epoch */
         {94, 1},  /* withdrawn */
         {104, 8}, /* dataset */
-        {112, 8}, /* trashed_s */
+        {112, 8}, /* trashed_s, locked_for_s */
         {120, 2}, /* kind and state */
-        {122, 4}, /* inherited, was_mirrored, fenced and quarantined */
+        {122, 5}, /* inherited, was_mirrored, fenced, quarantined and pinned */
     };
     for (size_t i = 0; i < KHO_COUNT_OF(fields); i++)
         if (offset >= fields[i].offset && offset < fields[i].offset + fields[i].len)

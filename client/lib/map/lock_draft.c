@@ -1,0 +1,70 @@
+/* lock_draft.c: see lock_draft.h. */
+#include "client/lib/map/lock_draft.h"
+
+#include <internal/base/family.h>
+#include <internal/proto/map_lock.h>
+
+/* With fewer, one lost disk or one wrong clock would be enough to end a lock. */
+enum { LOCKED_REPLICAS_MIN = 3 };
+
+static const struct map_collection *draft_find(const struct map_update_parts *parts, uint32_t id)
+{
+    for (uint32_t i = 0; i < parts->parts.collection_count; i++)
+        if (parts->collections[i].id == id)
+            return &parts->collections[i];
+    return NULL;
+}
+
+static const struct map_collection *draft_find_name(const struct map_update_parts *parts,
+                                                    const char *name)
+{
+    for (uint32_t i = 0; i < parts->parts.collection_count; i++)
+        if (parts->collections[i].state != KHO_COLLECTION_TRASHED &&
+            strcmp(parts->collections[i].name, name) == 0)
+            return &parts->collections[i];
+    return NULL;
+}
+
+/* Checks and pins a collection of the draft. `before` is zeroed if it is new. */
+static int collection_finish(const struct map_update_parts *parts,
+                             const struct map_collection *before, struct map_collection *after)
+{
+    const uint64_t lock_ms = period_ms(after->locked_for_s);
+    const bool was_in_use = before->id != 0 && before->state == KHO_COLLECTION_LIVE;
+    if (was_in_use && lock_ms < period_ms(before->locked_for_s))
+        return KHO_ELOCKED;
+    if (lock_ms == 0 || after->state == KHO_COLLECTION_TRASHED)
+        return 0;
+
+    if (after->retention_s != 0 && period_ms(after->retention_s) < lock_ms)
+        return KHO_ELOCKED;
+    if (before->locked_for_s == 0 &&
+        after->replicas < kho_min(LOCKED_REPLICAS_MIN, parts->parts.replicas))
+        return KHO_ELOCKED;
+
+    const bool is_set = was_in_use && after->locked_for_s != before->locked_for_s;
+    after->pinned |=
+        after->state == KHO_COLLECTION_LIVE && (family_is_root(after->dataset) || is_set);
+    return 0;
+}
+
+int lock_draft_finish(struct map_update_parts *parts)
+{
+    const struct map *map = parts->before;
+    for (uint32_t i = 0; i < parts->parts.collection_count; i++) {
+        struct map_collection before = {0};
+        (void)map_find_collection(map, parts->collections[i].id, &before);
+        const int status = collection_finish(parts, &before, &parts->collections[i]);
+        if (status != 0)
+            return status;
+    }
+
+    for (uint32_t i = 0; map->has_locks && i < map->collection_count; i++) {
+        struct map_collection before;
+        map_collection(map, i, &before);
+        if (before.pinned && map_lock_refusal(&before, draft_find(parts, before.id),
+                                              draft_find_name(parts, before.name)) != NULL)
+            return KHO_ELOCKED;
+    }
+    return 0;
+}

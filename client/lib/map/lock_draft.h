@@ -1,0 +1,13 @@
+/* lock_draft.h: applies the rules of locked collections to a draft of the map (R20). */
+#ifndef KHO_CLIENT_LIB_MAP_LOCK_DRAFT_H
+#define KHO_CLIENT_LIB_MAP_LOCK_DRAFT_H
+
+#include "client/lib/map/map_update.h"
+
+/* Call this after any edit. It pins each locked collection that is in use as an original, or whose
+ * lock an admin has just set. Returns 0, or KHO_ELOCKED if the draft breaks a rule of map_lock.h,
+ * shortens the lock of a collection in use, or gives one too short a retention or too few replicas.
+ */
+int lock_draft_finish(struct map_update_parts *parts);
+
+#endif
