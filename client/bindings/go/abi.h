@@ -103,7 +103,8 @@ enum {
     ABI_EUNSIGNED = -1090,
     ABI_EQUOTA = -1091,
     ABI_EAUDIT = -1092,
-    ABI_EHELD = -1095
+    ABI_EHELD = -1095,
+    ABI_ELOCKED = -1098
 };
 
 struct abi_options;
@@ -163,7 +164,8 @@ struct abi_collection_info {
     uint8_t state;
     uint8_t objects;
     uint64_t dataset;
-    uint64_t reserved[4];
+    uint64_t locked_for_s;
+    uint64_t reserved[3];
 };
 
 struct abi_counter {
@@ -201,7 +203,8 @@ struct abi_request {
     int unaudited;
     int compression;
     const char *actor;
-    uint64_t reserved[4];
+    uint64_t locked_for_s;
+    uint64_t reserved[3];
 };
 
 struct abi_completion {

@@ -143,6 +143,7 @@ func (c *call) complete(from *C.struct_abi_completion) {
 				Expiry:      info.expiry != 0,
 				Retention:   time.Duration(info.retention_s) * time.Second,
 				KeepDeletes: time.Duration(info.keep_deletes_s) * time.Second,
+				LockedFor:   time.Duration(info.locked_for_s) * time.Second,
 				QuotaBytes:  uint64(info.quota_bytes),
 				Unaudited:   info.unaudited != 0,
 				Objects:     info.objects != 0,

@@ -191,6 +191,11 @@ type Collection struct {
 	Expiry      bool          // whether an Item may set Expires
 	Retention   time.Duration // records expire this long after they were written; 0 is never
 	KeepDeletes time.Duration // how long a feed's cursor stays valid; 0 is the minimum, one day
+
+	// LockedFor is how long after its write a record can be neither replaced, deleted nor erased.
+	// Such a call fails with [ErrLocked], but a put of the same value succeeds. The time is rounded
+	// up to seconds, and can never be shortened. 0 means no lock.
+	LockedFor time.Duration
 }
 
 // CreateCollection creates a collection, or fails with [ErrCollectionExists]. After a timeout or a
@@ -204,7 +209,7 @@ func (c *Client) CreateCollection(ctx context.Context, collection Collection) er
 		return errorf(ErrInvalid, "invalid number of replicas %d: use 0 for the cluster's default",
 			collection.Replicas)
 	}
-	for _, period := range []time.Duration{collection.Retention, collection.KeepDeletes} {
+	for _, period := range []time.Duration{collection.Retention, collection.KeepDeletes, collection.LockedFor} {
 		if period < 0 || period > math.MaxUint32*time.Second {
 			return errorf(ErrInvalid, "invalid period %v: use 0 to 136 years", period)
 		}

@@ -35,6 +35,7 @@ const (
 	ErrToken            Code = C.ABI_ETOKEN            // The token belongs to another write.
 	ErrChanged          Code = C.ABI_ECHANGED          // Every ChangedError matches it.
 	ErrNoExpiry         Code = C.ABI_ENOEXPIRY         // The collection's Expiry is off.
+	ErrLocked           Code = C.ABI_ELOCKED           // The record is locked, and cannot change.
 	ErrCursor           Code = C.ABI_ECURSOR           // The feed's cursor is invalid or too old.
 	ErrNotApplied       Code = C.ABI_ENOTAPPLIED       // The write in doubt never takes effect.
 	ErrUndecidable      Code = C.ABI_EUNDECIDABLE      // The write stays in doubt permanently.
@@ -94,8 +95,8 @@ const (
 	ClassCanceled Class = C.ABI_CLASS_CANCELED
 	// A right is missing, or a certificate is refused. Ask an admin for a grant or a certificate.
 	ClassDenied Class = C.ABI_CLASS_DENIED
-	// A condition such as a full disk, a quota or a legal hold prevents the call. Retry after an
-	// admin has ended it.
+	// A condition such as a full disk, a quota, a legal hold or a lock prevents the call. Retry
+	// after it has ended.
 	ClassBlocked Class = C.ABI_CLASS_BLOCKED
 	// An address, a key, a clock or another part of the setup is wrong. Correct what the message
 	// names.

@@ -42,6 +42,7 @@ var codeNames = map[Code]string{
 	ErrQuota:            "EQUOTA",
 	ErrAudit:            "EAUDIT",
 	ErrHeld:             "EHELD",
+	ErrLocked:           "ELOCKED",
 	ErrTooManyKeys:      "E2BIG",
 }
 

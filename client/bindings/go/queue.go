@@ -457,6 +457,7 @@ func setSettings(request *C.struct_shim_request, from *Collection) {
 	request.base.retention_s = C.uint32_t((from.Retention + time.Second - 1) / time.Second)
 	request.base.keep_deletes_s = C.uint32_t((from.KeepDeletes + time.Second - 1) / time.Second)
 	request.base.quota_bytes = C.uint64_t(from.QuotaBytes)
+	request.base.locked_for_s = C.uint64_t((from.LockedFor + time.Second - 1) / time.Second)
 	request.base.compression = C.int(from.Compression)
 	if from.Objects {
 		request.base.flags |= C.ABI_REQUEST_OBJECTS

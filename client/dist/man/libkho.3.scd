@@ -94,6 +94,10 @@ request name the official and the case for the audit log.
 The first five calls take a batch of records. A batch is not atomic, and each
 record has its own status. Every call ends by its deadline.
 
+A collection with _locked_for_s_ keeps each record for that long after its write.
+Until then, a put of the same value succeeds and changes nothing, and any other
+write or erasure of its key fails with *KHO_ELOCKED*.
+
 ## Outcomes of a write
 
 *KHO_APPLIED*

@@ -257,10 +257,10 @@ static void deliver_one(struct kho *client, const struct client_done *d)
     /* The text is prepared first, because the callback may ask for it with kho_denial(). */
     if (d->status == KHO_EDENIED && d->refusal == NULL)
         client_denial(client->core, d, client->denial);
-    else if (d->status == KHO_EDENIED || d->status == KHO_EHELD ||
+    else if (d->status == KHO_EDENIED || d->status == KHO_EHELD || d->status == KHO_ELOCKED ||
              (d->status == KHO_ENOTFOUND && d->refusal != NULL))
         snprintf(client->denial, sizeof client->denial, "%s",
-                 d->refusal != NULL ? d->refusal : kho_strerror(KHO_EHELD));
+                 d->refusal != NULL ? d->refusal : kho_strerror(d->status));
 
     /* This range of verbs has all calls that return records, including listings and feeds. */
     if (d->verb >= CLIENT_PUT && d->verb <= CLIENT_SCAN)

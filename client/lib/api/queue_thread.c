@@ -77,7 +77,9 @@ static void ticket_end(struct ticket *ticket, int status)
     ticket->call = 0;
     if (status < 0)
         kho_completions_release(&ticket->completion, 1);
-    bool refused = status == KHO_EDENIED || status == KHO_EHELD;
+    bool refused =
+        status == KHO_EDENIED || status == KHO_EHELD ||
+        (status == KHO_ELOCKED && ticket->completion.operation != KHO_OP_COLLECTION_CREATE);
     const char *denial = refused ? kho_denial(ticket->queue->thread.client) : NULL;
     if (denial != NULL)
         ticket->completion.detail =

@@ -7,6 +7,7 @@
 #include <errno.h>
 #include <stdalign.h>
 
+#include <internal/base/period.h>
 #include <internal/proto/key.h>
 
 #include "client/lib/base/label.h"
@@ -311,6 +312,11 @@ static const char *settings_problem(const struct kho_request *request)
     if (request->retention_s != 0 && request->retention_s < PERIOD_MIN_S)
         return "the retention is below one day; check its unit, or set such a short retention "
                "with 'kho collection set'";
+    if (request->locked_for_s > UINT32_MAX)
+        return "the lock is longer than 136 years; check its unit";
+    if (request->retention_s != 0 &&
+        period_ms(request->retention_s) < period_ms(request->locked_for_s))
+        return "the retention is shorter than the lock; lengthen it, or set none";
     if (request->keep_deletes_s != 0 && request->keep_deletes_s < PERIOD_MIN_S)
         return "the period of keeping deletes is below the minimum of one day; check its unit";
     return NULL;

@@ -179,6 +179,8 @@ static bool list_record(struct client *client, struct erasure_call *call,
         return true;
     if (call->step == ERASE_LIST)
         erasure_presence_listed(call, listing->subject);
+    if (call->error == 0 && !call->started && !call->has_deleted && !call->conditional)
+        call->error = erasure_check_lock(client, call, listing->collection, record);
     if (!receipt_part_has_key(claim, record->key, len) || (call->flags & KHO_ERASE_CHECK) != 0)
         return true;
 

@@ -1,12 +1,19 @@
-/* erase_presence.c: refuses a new erasure if the cluster has nothing of one of its items (R14.18).
+/* erase_presence.c: refuses a new erasure if the cluster has nothing of one of its items (R14.18),
+ * or has a locked record.
  *
  * A mistyped key would otherwise get a receipt, while the person's records stay. An item is
  * *present* if any collection of the erasure has a record or a tombstone of it, so a repetition
  * succeeds. The listing shows that for groups and objects. The other keys get a stat, in one
  * collection after the other, until all are found.
  *
+ * The same search refuses the erasure if it meets a record whose lock is running (R20), so that it
+ * deletes either all or nothing. A locked collection therefore gets a stat of every key.
+ *
  * A key that is damaged, or whose last write is unfinished, counts as present. */
 #include "client/lib/erasure/erasure_call.h"
+
+#include <internal/base/units.h>
+#include <internal/proto/lock.h>
 
 #include "client/lib/kv/items.h"
 #include "client/lib/kv/kv_call.h"
@@ -47,15 +54,60 @@ void erasure_presence_listed(struct erasure_call *call, const struct kho_receipt
     }
 }
 
-int erasure_presence_judge(struct erasure_call *call)
+int erasure_check_lock(const struct client *client, struct erasure_call *call, uint32_t collection,
+                       const struct record *record)
+{
+    struct map_collection settings;
+    if (!client->map.has_locks || !map_find_collection(&client->map, collection, &settings))
+        return 0;
+
+    const struct lock lock = lock_of(&settings);
+    const struct lock_date date = lock_date_of(lock, record);
+    const bool sweeps = date.class == LOCK_CHUNK && client->crypto->self.role == KHO_ROLE_ADMIN;
+    const uint64_t end_ms = sweeps ? 0 : lock_end_ms(lock, date), time_ms = call->request.time_ms;
+    if (end_ms <= time_ms)
+        return 0;
+
+    char rest[UNITS_TEXT_SIZE];
+    const struct kho_receipt_key key = {
+        .key = record->key,
+        .key_len =
+            lock.objects ? object_key_name_len(record->key, record->key_len) : record->key_len};
+    snprintf(call->refusal, sizeof call->refusal,
+             "nothing was deleted, because '%s' in the collection '%s' is locked for another %s",
+             erasure_show_key(&key).text, settings.name,
+             units_format_duration((double)(end_ms - time_ms) / 1000, rest));
+    call->base.call.done.refusal = call->refusal;
+    return KHO_ELOCKED;
+}
+
+static bool is_locked(const struct map *map, const struct erasure_call *call, uint32_t copy)
+{
+    return lock_find(map, receipt_scheme(&call->receipt->claim, copy).collection).period_s != 0;
+}
+
+/* Returns true if the stat in the collection that ERASE_FIND has reached includes this item. */
+static bool is_sought(const struct erasure_call *call, uint32_t item)
+{
+    return call->searches_locks || !is_found(call, item);
+}
+
+int erasure_presence_judge(const struct client *client, struct erasure_call *call)
 {
     uint32_t absent = 0;
     while (absent < call->items.count && is_found(call, absent))
         absent++;
-    if (absent == call->items.count || (call->flags & KHO_ERASE_ACCEPT_ABSENT) != 0)
+    const bool suffices =
+        absent == call->items.count || (call->flags & KHO_ERASE_ACCEPT_ABSENT) != 0;
+
+    for (; !erases_groups(call) && call->searched <= call->receipt->claim.copy_count;
+         call->searched++) {
+        call->searches_locks = is_locked(&client->map, call, call->searched);
+        if (!suffices || call->searches_locks)
+            return 1;
+    }
+    if (suffices)
         return 0;
-    if (!erases_groups(call) && call->searched <= call->receipt->claim.copy_count)
-        return 1;
 
     snprintf(call->refusal, sizeof call->refusal,
              "nothing was deleted, because the cluster has no record of the %s '%s'; check its "
@@ -72,13 +124,13 @@ struct kv_call *erasure_presence_stat(struct client *client, const struct erasur
     uint32_t count = 0;
     uint64_t bytes = 0;
     for (uint32_t i = 0; i < call->items.count; i++) {
-        count += !is_found(call, i);
-        bytes += is_found(call, i) ? 0 : items[i].key_len;
+        count += is_sought(call, i);
+        bytes += is_sought(call, i) ? items[i].key_len : 0;
     }
 
     struct kv_call *stat = kv_call_create(client, CLIENT_STAT, count, bytes, false);
     for (uint32_t i = 0, index = 0; stat != NULL && i < call->items.count; i++) {
-        if (is_found(call, i))
+        if (!is_sought(call, i))
             continue;
 
         const struct kho_item item = {.key = items[i].key, .key_len = items[i].key_len};
@@ -88,13 +140,17 @@ struct kv_call *erasure_presence_stat(struct client *client, const struct erasur
     return stat;
 }
 
-int erasure_presence_take(struct erasure_call *call, const struct kv_call *stat)
+int erasure_presence_take(const struct client *client, struct erasure_call *call,
+                          const struct kv_call *stat)
 {
     for (uint32_t i = 0, index = 0; i < call->items.count; i++) {
-        if (is_found(call, i))
+        if (!is_sought(call, i))
             continue;
 
+        const struct record *record = &stat->key_ops[index].record;
         const struct kho_result *result = &stat->results[index++];
+        if (result->status == 0 && erasure_check_lock(client, call, stat->collection, record) != 0)
+            return KHO_ELOCKED;
         if (result->status == KHO_EUNAVAILABLE || result->status == KHO_EDEADLINE ||
             result->status == -ENOMEM)
             return result->status;

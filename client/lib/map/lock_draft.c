@@ -4,9 +4,6 @@
 #include <internal/base/family.h>
 #include <internal/proto/map_lock.h>
 
-/* With fewer, one lost disk or one wrong clock would be enough to end a lock. */
-enum { LOCKED_REPLICAS_MIN = 3 };
-
 static const struct map_collection *draft_find(const struct map_update_parts *parts, uint32_t id)
 {
     for (uint32_t i = 0; i < parts->parts.collection_count; i++)

@@ -10,6 +10,8 @@
 #include <internal/base/aged_version.h>
 #include <openssl/rand.h>
 
+#include "client/lib/object/locked.h"
+
 enum { DISCARD_BATCH = 256 };
 
 static void random_fill(void *bytes, int len)
@@ -130,6 +132,36 @@ static int head_examine(struct object_store *store, const struct object_conditio
     return status;
 }
 
+/* Gets the version that a later tombstone of the name will be above. */
+static int tombstone_find(struct object_store *store, struct object_name name,
+                          struct kho_version *ret_version)
+{
+    struct kho_completion found;
+    int status = object_record_read(store, KHO_OP_STAT, name.bytes, name.len, &found);
+    const bool has_version = found.count == 1 && found.records->version.counter != 0;
+    *ret_version = has_version ? found.records->version : (struct kho_version){.counter = 1};
+    kho_completions_release(&found, 1);
+    return status == KHO_ENOTFOUND ? 0 : status;
+}
+
+int head_find_repeated(struct object_store *store, struct object_name name,
+                       const struct object_head *head, const struct object_write_options *options)
+{
+    struct object stored;
+    int status = object_find_repeated(store, name, head, options->expires_s, &stored);
+    if (status != 0)
+        return status;
+
+    if (options->condition.check != NULL)
+        status = options->condition.check(&stored, options->condition.arg);
+    if (status == 0 && options->ret_version != NULL)
+        *options->ret_version = stored.version;
+    if (status == 0 && head->run_count > 0)
+        (void)marker_delete(store, name, &head->upload); /* otherwise the sweep deletes it */
+    object_fini(&stored);
+    return status;
+}
+
 /* Step 5. `item` has written the head with the version `written`. */
 static int upload_confirm(struct object_store *store, const struct kho_id *upload,
                           const struct kho_item *item, struct kho_version written)
@@ -137,7 +169,7 @@ static int upload_confirm(struct object_store *store, const struct kho_id *uploa
     const struct object_name name = {item->key, item->key_len};
     const struct kho_item own = {
         .key = name.bytes, .key_len = name.len, .condition = KHO_IF_VERSION, .version = written};
-    int status = marker_check(store, name, upload);
+    int status = store->locked_for_s != 0 ? 0 : marker_check(store, name, upload);
     if (status == 0) {
         (void)marker_delete(store, name, upload); /* otherwise the sweep deletes it */
         return 0;
@@ -157,15 +189,18 @@ int head_commit(struct object_store *store, struct object_name name, const struc
         .key = name.bytes, .key_len = name.len, .expires_s = options->expires_s};
     struct kho_result written;
     bool has_runs = head != NULL && head->run_count > 0;
+    const bool needs_tombstone =
+        has_runs && store->locked_for_s != 0 && options->tombstone.counter == 0;
+    struct kho_version tombstone = options->tombstone;
     int status;
     aged_item_set(&item, options->age_of);
 
     /* Without chunks or a condition, there is nothing to check first. The write is repeated if the
      * head has changed since it was examined. */
     do {
-        status = has_runs || options->condition.check != NULL
-                     ? head_examine(store, &options->condition, &item)
-                     : 0;
+        status = needs_tombstone ? tombstone_find(store, name, &tombstone) : 0;
+        if (status == 0 && (has_runs || options->condition.check != NULL))
+            status = head_examine(store, &options->condition, &item);
         if (status == 0 && has_runs)
             status = marker_check(store, name, &head->upload);
         if (status != 0)
@@ -174,11 +209,13 @@ int head_commit(struct object_store *store, struct object_name name, const struc
         /* If the caller has named a tombstone, a later delete must make the write fail, so it is
          * not repeated. */
         if (item.condition == KHO_IF_ABSENT)
-            item.version = options->tombstone;
+            item.version = tombstone;
         status = head != NULL ? head_put(store, item, head, &written)
                               : object_record_write(store, KHO_OP_DEL, &item, NULL);
     } while (status == KHO_ECHANGED && options->tombstone.counter == 0);
 
+    if (status == KHO_ELOCKED && head != NULL)
+        return head_find_repeated(store, name, head, options);
     if (status == 0 && head != NULL && options->ret_version != NULL)
         *options->ret_version = written.version;
     return status == 0 && has_runs ? upload_confirm(store, &head->upload, &item, written.version)

@@ -10,7 +10,10 @@
  * The sweep deletes an upload's chunks only after it has found the marker gone, and has then given
  * the head a new version (garbage.c). A writer that passed step 3 earlier therefore fails in step
  * 4, unless the name was free both times. Step 5 covers that case, in which the writer deletes its
- * head again. */
+ * head again.
+ *
+ * A locked head cannot be deleted again (R20). In a locked collection, step 4 therefore also fails
+ * if the sweep has written a tombstone since step 2, and step 5 only deletes the marker. */
 #ifndef KHO_CLIENT_LIB_OBJECT_COMMIT_H
 #define KHO_CLIENT_LIB_OBJECT_COMMIT_H
 
@@ -36,9 +39,13 @@ int chunk_copy(struct object_store *store, const struct object_key_fields *chunk
 int head_put(struct object_store *store, struct kho_item item, const struct object_head *head,
              struct kho_result *ret_result);
 /* Makes `head` the current one, or deletes the current one if it is NULL. If it has runs, these are
- * the steps 2 to 5. */
+ * the steps 2 to 5. It also succeeds if a locked object is the same (locked.h). */
 int head_commit(struct object_store *store, struct object_name name, const struct object_head *head,
                 const struct object_write_options *options);
+/* Ends the upload of `head` without a write, if the name's object is the same and meets the
+ * condition. Returns 0, KHO_ELOCKED or another error. */
+int head_find_repeated(struct object_store *store, struct object_name name,
+                       const struct object_head *head, const struct object_write_options *options);
 
 /* Deletes `count` records in batches, of which `key_of` builds the keys. It stops at the first
  * error and ignores it, because the sweep deletes what remains. store->detail stays unchanged. */

@@ -268,7 +268,7 @@ static int writer_begin(struct kho_object *object)
                        : info_create(object, object->name, options->metadata, options->expires_s);
 }
 
-int kho_object_write(struct kho_object *object, const void *bytes, size_t len)
+static int data_write(struct kho_object *object, const void *bytes, size_t len)
 {
     int status = object->write_status != 0 ? object->write_status : call_begin(object, TASK_WRITE);
     if (status == 0 && object->writer == NULL)
@@ -278,6 +278,13 @@ int kho_object_write(struct kho_object *object, const void *bytes, size_t len)
     object->write_status = status;
     object->has_data |= len > 0;
     return status;
+}
+
+int kho_object_write(struct kho_object *object, const void *bytes, size_t len)
+{
+    /* Callers expect a false condition from the commit, so their data is discarded until then. */
+    const int status = data_write(object, bytes, len);
+    return status == KHO_ECHANGED ? 0 : status;
 }
 
 /* While the data arrives, the name may pass to another collection, even one of records. Returns 0
@@ -294,7 +301,7 @@ static int collection_recheck(struct object_store *store)
 int kho_object_commit(struct kho_object *object, const struct kho_object_info **ret_info)
 {
     struct object_info info;
-    int status = kho_object_write(object, NULL, 0);
+    int status = data_write(object, NULL, 0);
     if (status != 0)
         return status;
     object->task = TASK_COMMITTED;

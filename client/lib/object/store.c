@@ -12,6 +12,7 @@ static void settings_copy(struct object_store *store, const struct kho_collectio
     store->dataset = collection->dataset;
     store->separator = collection->separator;
     store->quota_bytes = collection->quota_bytes;
+    store->locked_for_s = collection->state == KHO_COLLECTION_LIVE ? collection->locked_for_s : 0;
     store->objects = collection->objects;
 }
 

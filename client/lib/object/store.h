@@ -34,7 +34,7 @@ struct object_store {
     uint32_t id; /* of the collection */
     uint64_t dataset;
     int separator;
-    uint64_t quota_bytes;
+    uint64_t quota_bytes, locked_for_s;
     bool objects; /* false in a collection of records, which only the functions of this file take */
 
     /* The caller may set the following members after object_store_init(). */

@@ -2,7 +2,9 @@
  *
  * The writer fills a ring of buffers. It sends a buffer when that is full, and keeps it until the
  * put has succeeded, because a put that is in doubt must be repeated. If all data fits in a head,
- * the writer sends nothing before the commit.
+ * the writer sends nothing before the commit. Before its first chunk, it looks at the present
+ * object. If the condition is false, the write ends there. If that object is locked, the writer
+ * compares its chunks instead of sending them (locked.h).
  *
  * Failure: no head or part record names a run before its commit, so its writer may delete it. That
  * frees the quota at once, and removes what an upload has written after its erasure.
@@ -19,6 +21,7 @@
 #include <openssl/evp.h>
 
 #include "client/lib/object/commit.h"
+#include "client/lib/object/locked.h"
 #include "client/lib/object/quota.h"
 
 enum { MARKER_CHECK_MS = 1000 };
@@ -41,6 +44,9 @@ struct object_writer {
     uint32_t confirmed;    /* the number of chunks whose puts have succeeded */
     int status;            /* 0, or the error that has ended the write */
     bool committed, named; /* `named` is set if a head or a part record may name the run */
+    bool has_looked;       /* at the present object */
+    bool compares;         /* `comparison` has begun */
+    struct object_comparison comparison;
     struct buffer ring[OBJECT_WINDOW_MAX + 1];
 };
 
@@ -106,7 +112,7 @@ static int chunks_confirm(struct object_writer *writer, uint32_t in_flight)
 }
 
 /* Starts the put of the buffer that is being filled. */
-static int chunk_send(struct object_writer *writer)
+static int chunk_put(struct object_writer *writer)
 {
     struct object_store *store = writer->store;
     struct buffer *buffer = buffer_of(writer, writer->sent);
@@ -141,6 +147,53 @@ static int chunk_send(struct object_writer *writer)
         .operation = KHO_OP_PUT, .flags = REQUEST_BORROW_VALUES, .items = &item, .count = 1};
     status = object_call_start(store, put, &buffer->tag);
     return kho_error_is_retryable(status) ? 0 : status; /* chunks_confirm() tries again */
+}
+
+static bool is_part(const struct object_writer *writer)
+{
+    return object_id_is_multipart(&writer->upload);
+}
+
+/* Finds out whether the upload may store chunks. The commit repeats these checks. */
+static int present_examine(struct object_writer *writer)
+{
+    const struct object_write_options *options = &writer->options;
+    struct object present = {0};
+    writer->has_looked = true;
+    if (options->condition.check == NULL && writer->store->locked_for_s == 0)
+        return 0;
+
+    int status = object_look_up(writer->store, writer->name, &present);
+    const bool exists = status == 0;
+    if (!exists && status != KHO_ENOTFOUND)
+        return status == KHO_EOBJECTHEAD ? 0 : status;
+    status = options->condition.check != NULL
+                 ? options->condition.check(exists ? &present : NULL, options->condition.arg)
+                 : 0;
+
+    if (status == 0 && exists && object_is_locked(writer->store, &present)) {
+        status = is_part(writer) ||
+                         object_has_properties(&present, options->metadata, options->expires_s)
+                     ? object_comparison_init(&writer->comparison, writer->store, writer->name,
+                                              is_part(writer) ? writer->run.part : 0)
+                     : KHO_ELOCKED;
+        writer->compares = status == 0;
+    }
+    object_fini(&present);
+    return status;
+}
+
+/* Puts or compares the buffer that is being filled. */
+static int chunk_send(struct object_writer *writer)
+{
+    struct buffer *buffer = buffer_of(writer, writer->sent);
+    int status = writer->has_looked ? 0 : present_examine(writer);
+    if (status != 0 || !writer->compares)
+        return status != 0 ? status : chunk_put(writer);
+
+    status = object_comparison_add(&writer->comparison, buffer->bytes, buffer->len);
+    buffer->len = 0;
+    return status;
 }
 
 static int buffer_append(struct buffer *buffer, const void *bytes, size_t len)
@@ -252,24 +305,37 @@ static int part_commit(struct object_writer *writer, const struct object_head *h
     return status == 0 ? head_put(store, item, head, NULL) : status;
 }
 
+/* Ends the repetition of a whole locked object, whose properties it gives to `head`. */
+static int repetition_commit(struct object_writer *writer, struct object_head *head)
+{
+    head->info = writer->comparison.object.head.info;
+    if (writer->options.ret_version != NULL)
+        *writer->options.ret_version = writer->comparison.object.version;
+    return 0;
+}
+
 /* Finishes the run, and writes the head or the part record that names it. */
 static int run_commit(struct object_writer *writer, struct object_head *head)
 {
     uint8_t run[OBJECT_RUN_SIZE];
     int status = buffer_of(writer, writer->sent)->len > 0 ? chunk_send(writer) : 0;
     if (status == 0)
-        status = chunks_confirm(writer, 0);
+        status = writer->compares ? object_comparison_end(&writer->comparison)
+                                  : chunks_confirm(writer, 0);
     if (status != 0)
         return status;
+    if (writer->compares && !is_part(writer))
+        return repetition_commit(writer, head);
 
+    if (writer->compares)
+        writer->run.id = OBJECT_RUN_REPEATED;
     object_run_encode(&writer->run, run);
     struct object_head whole = *head;
     whole.upload = writer->upload;
     whole.run_count = 1;
     whole.body = run;
-    status = object_id_is_multipart(&writer->upload)
-                 ? part_commit(writer, &whole)
-                 : head_commit(writer->store, writer->name, &whole, &writer->options);
+    status = is_part(writer) ? part_commit(writer, &whole)
+                             : head_commit(writer->store, writer->name, &whole, &writer->options);
 
     /* A write in doubt may have been applied, so object_writer_destroy() must keep its chunks
      * too. */
@@ -297,7 +363,7 @@ int object_writer_commit(struct object_writer *writer, const uint8_t *md5,
 
     /* A small object fits in its head. A part always needs a run, for the completed object to
      * name. */
-    if (head.info.size > OBJECT_INLINE_MAX || object_id_is_multipart(&writer->upload)) {
+    if (head.info.size > OBJECT_INLINE_MAX || is_part(writer)) {
         writer->status = run_commit(writer, &head);
     } else {
         writer->status = quota_admit(writer->store, object_head_encode(&head, NULL));
@@ -316,6 +382,9 @@ void object_writer_destroy(struct object_writer *writer)
         return;
 
     struct object_store store = *writer->store; /* the detail of the original failure stays */
+    if (writer->compares)
+        object_comparison_fini(&writer->comparison);
+
     /* The puts are not cancelled, because one that is in doubt could land after its deletion. */
     for (size_t i = 0; i < KHO_COUNT_OF(writer->ring); i++) {
         if (writer->ring[i].tag != 0)
@@ -325,11 +394,12 @@ void object_writer_destroy(struct object_writer *writer)
 
     /* A multipart upload keeps its marker, because its other parts still need it. */
     bool succeeded = writer->committed && writer->status == 0;
-    if (!succeeded && !kho_id_is_zero(&writer->upload) && !object_id_is_multipart(&writer->upload))
+    if (!succeeded && !kho_id_is_zero(&writer->upload) && !is_part(writer))
         (void)marker_delete(&store, writer->name, &writer->upload);
 
-    /* Chunks that a head or a part record may name must stay, even after a failure. */
-    if (!writer->named && writer->sent > 0)
+    /* Chunks that a head or a part record may name must stay, even after a failure. Those of a
+     * locked collection are left to the sweep (R20). */
+    if (!writer->named && writer->sent > 0 && store.locked_for_s == 0)
         records_discard(&store, writer->sent, chunk_key, writer);
 
     EVP_MD_CTX_free(writer->md5);

@@ -45,7 +45,8 @@ int object_writer_create(struct object_store *store, struct object_name name,
 void object_writer_set_part(struct object_writer *writer, const struct kho_id *upload,
                             uint16_t number);
 /* Copies the next bytes, of any length. Full chunks are sent while the caller continues, so an
- * error may belong to earlier bytes. An error is final, and is never KHO_EINDOUBT. */
+ * error may belong to earlier bytes. An error is final, and is never KHO_EINDOUBT. It may be that
+ * of the condition, or KHO_ELOCKED. */
 int object_writer_write(struct object_writer *writer, const void *bytes, size_t len);
 /* Makes the object or the part visible. Call it at most once. `md5` is NULL unless the option
  * md5_by_caller is set. `checksum` and `ret_info` may be NULL. It returns KHO_ENOUPLOAD if the

@@ -11,6 +11,7 @@
 #include <openssl/evp.h>
 
 #include "client/lib/object/commit.h"
+#include "client/lib/object/locked.h"
 #include "client/lib/object/quota.h"
 
 enum { PART_RECORD_MAX = 256, BLOCKS = OBJECT_PARTS_MAX / OBJECT_BLOCK_PARTS };
@@ -228,12 +229,17 @@ int object_upload_complete(const struct object_upload *upload, const struct obje
     if (checksum != NULL)
         head.info.checksum = *checksum;
 
+    /* A part that repeats that of a locked object has no chunks, so no head may name it. */
+    bool is_repeated = false;
+    for (size_t i = 0; i < count; i++)
+        is_repeated |= parts[i].run == OBJECT_RUN_REPEATED;
+
     int status = parts_join(parts, &head.info, runs, buffer);
-    if (status == 0)
+    if (status == 0 && !is_repeated)
         status = checksums_store(upload, parts, &head, buffer);
     if (status == 0)
-        status =
-            head_commit(upload->store, upload->name, &head, options != NULL ? options : &defaults);
+        status = (is_repeated ? head_find_repeated : head_commit)(
+            upload->store, upload->name, &head, options != NULL ? options : &defaults);
     free(runs);
     if (status != 0)
         return status;

@@ -358,6 +358,7 @@ static json_t *contents_json(const struct snapshot *snapshot)
     LIST_EACH (collection, snapshot->collections) {
         json_t *json = add(list, NULL, json_pack("{s:s}", "name", collection->name));
         ADD_COUNT(json, collection, replicas);
+        ADD_COUNT(json, collection, locked_for_s);
         ADD_COUNT(json, &collection->contents, records);
         ADD_COUNT(json, &collection->contents, bytes);
         ADD_COUNT(json, &collection->contents, partitions_differing);

@@ -7,8 +7,9 @@
  *
  * - If no lock is running, a map moves it to the trash and *unpins* it. A node that commits such a
  *   map checks its own records first.
- * - After a failover, it is fenced, and a mirror's copy with the same lock takes its name. It stays
- *   pinned in the trash, because it may have records that were never mirrored. */
+ * - After a failover, it is fenced and becomes MIRRORED, and a mirror's new copy with the same lock
+ *   takes its name. It stays pinned in the trash, because it may have records that were never
+ *   mirrored. */
 #ifndef KHO_INTERNAL_PROTO_MAP_LOCK_H
 #define KHO_INTERNAL_PROTO_MAP_LOCK_H
 
@@ -16,11 +17,15 @@
 #include <internal/base/period.h>
 #include <internal/proto/map.h>
 
+/* A locked collection needs this many replicas, if the cluster has them. With fewer, one lost disk
+ * or one wrong clock could end a lock. */
+enum { LOCKED_REPLICAS_MIN = 3 };
+
 /* Returns true if `next` may take the name of the pinned collection `holder`. */
 static inline bool map_lock_may_succeed(const struct map_collection *holder,
                                         const struct map_collection *next)
 {
-    return holder->fenced && next->state == KHO_COLLECTION_MIRRORED &&
+    return holder->state == KHO_COLLECTION_MIRRORED && next->state == KHO_COLLECTION_MIRRORED &&
            period_ms(next->locked_for_s) >= period_ms(holder->locked_for_s);
 }
 
@@ -39,15 +44,18 @@ static inline const char *map_lock_refusal(const struct map_collection *before,
         return "it shortens the lock of a collection";
 
     const bool is_trashed = after->state == KHO_COLLECTION_TRASHED;
+    const bool was_closed = before->fenced || before->state != KHO_COLLECTION_LIVE;
     if (!after->pinned)
-        return is_trashed && before->fenced ? NULL : "it lifts the lock of a collection";
+        return is_trashed && was_closed ? NULL : "it lifts the lock of a collection";
     if (before->state == KHO_COLLECTION_TRASHED)
         return NULL;
     if (is_trashed)
         return successor != NULL && map_lock_may_succeed(before, successor)
                    ? NULL
                    : "it moves a locked collection to the trash";
-    if (after->state != before->state || strcmp(after->name, before->name) != 0)
+    const bool keeps_state =
+        after->state == before->state || (was_closed && map_collection_is_current(after));
+    if (!keeps_state || strcmp(after->name, before->name) != 0)
         return "it changes the name or the state of a locked collection";
     return NULL;
 }

@@ -403,6 +403,9 @@ static void add_collection(struct scope scope, const struct snapshot *snapshot,
     if (collection->quota_bytes > 0)
         add(scope, "kho_collection_quota_bytes", collection->quota_bytes,
             "The quota of a collection that has one.");
+    if (collection->locked_for_s > 0)
+        add(scope, "kho_collection_locked_for_seconds", collection->locked_for_s,
+            "How long the records of a locked collection cannot change.");
     if (collection->unaudited && snapshot->security.enforced)
         add(scope, "kho_collection_unaudited", 1, "1 for a collection that is not audited.");
 

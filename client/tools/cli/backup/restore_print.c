@@ -106,6 +106,9 @@ static void print_item(FILE *out, const struct restore_plan *plan, const struct 
      * restore creates. */
     if (!restore_creates(item) || item->settings.kind != KHO_COLLECTION_ORDINARY)
         return;
+    if (item->settings.locked_for_s != 0)
+        fprintf(out, "         Its records stay locked until %s after their first write.\n",
+                period_text((uint32_t)item->settings.locked_for_s, &text));
     if (item->settings.retention_s != 0)
         fprintf(out,
                 "         After the restore, the repair daemon deletes its records that are older "

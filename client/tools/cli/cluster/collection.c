@@ -16,6 +16,7 @@
 #include "client/tools/ops/cluster/reserved.h"
 #include "client/tools/ops/policy/entries.h"
 #include "client/tools/ops/policy/harm.h"
+#include "client/tools/ops/policy/lock_rules.h"
 #include "client/tools/ops/policy/policy.h"
 
 /* --- Create and set --------------------------------------------------------------------------- */
@@ -58,6 +59,22 @@ static int print_settings_result(const struct kho_collection_info *settings)
                        period_words(settings->retention_s, &period));
     print_json_result(json_pack("{s:s}", "collection", settings->name), false);
     return EXIT_OK;
+}
+
+/* Refuses settings that a lock forbids, and asks before one is set or lengthened. `present` is NULL
+ * for a new collection. Returns an exit code. */
+static int check_lock(const struct args *args, const struct connection *connection,
+                      const struct kho_collection_info *present,
+                      const struct kho_collection_info *wanted)
+{
+    const struct kho_map map = policy_map(connection);
+    struct ops_error error;
+    char effect[HARM_TEXT_SIZE];
+    if (lock_rules_check(&map, present, wanted, &error) != 0)
+        return report_failure(&error);
+    return !lock_rules_describe(&map, present, wanted, effect) || confirm(args, "%s", effect)
+               ? EXIT_OK
+               : EXIT_USAGE;
 }
 
 /* Returns EXIT_OK if the existing collection is the one that the options describe. Otherwise it
@@ -136,6 +153,15 @@ static int create_run(const struct args *args)
     int rc = names_choose_dataset(connection, settings.name, original, &settings.dataset, &error);
     if (rc == 0 && original != NULL)
         rc = inherit_layout(args, connection, original, &settings, &error);
+
+    const bool locks = rc == 0 && settings.locked_for_s != 0 &&
+                       !connection_has_collection(connection, settings.name);
+    code = locks ? check_lock(args, connection, NULL, &settings) : EXIT_OK;
+    if (code != EXIT_OK) {
+        connection_close(connection);
+        return code;
+    }
+
     if (rc == 0)
         rc = collection_create(connection, &settings, args_flag(args, "if-missing"), &error);
     if (rc == 0 && original != NULL)
@@ -169,7 +195,7 @@ static int set_run(const struct args *args)
     if (which == 0)
         return report_error(OPS_EUSAGE,
                             "nothing to set; give --quota, --audit, --compression, --retention, "
-                            "--expiry or --keep-deletes");
+                            "--locked-for, --expiry or --keep-deletes");
 
     struct connection *connection = connection_open_admin(args, &code);
     if (connection == NULL)
@@ -182,6 +208,16 @@ static int set_run(const struct args *args)
                             "'%s' is a mirror's copy, so it would get its source's settings back; "
                             "change them in the source, or promote the copy first",
                             settings.name);
+    }
+
+    if (found != NULL) {
+        struct kho_collection_info wanted = *found;
+        (void)parse_settings(args, &wanted, &which);
+        code = check_lock(args, connection, found, &wanted);
+    }
+    if (found != NULL && code != EXIT_OK) {
+        connection_close(connection);
+        return code;
     }
 
     /* Measuring the harm may read the whole collection, so --yes skips that too. */
@@ -235,6 +271,9 @@ static json_t *collection_json(const struct kho_collection_info *info)
                         info->separator < 0 ? json_null() : text_json(separator, 1));
     json_object_set_new(json, "retention_s",
                         info->retention_s == 0 ? json_null() : json_integer(info->retention_s));
+    json_object_set_new(json, "locked_for_s",
+                        info->locked_for_s == 0 ? json_null()
+                                                : json_integer((json_int_t)info->locked_for_s));
     json_object_set_new(json, "expiry", json_boolean(info->expiry));
     json_object_set_new(json, "keep_deletes_s", json_integer(keep_deletes_s(info)));
     json_object_set_new(json, "quota_bytes",
@@ -249,7 +288,7 @@ static json_t *collection_json(const struct kho_collection_info *info)
 /* The table of collections shows each of these columns only if some collection has a value other
  * than the default in it. This keeps the usual table narrow. */
 struct optional_columns {
-    bool objects, quota, audit, compression, state;
+    bool lock, objects, quota, audit, compression, state;
 };
 
 /* Starts the table. It gets an optional column only if some listed collection needs it. */
@@ -264,12 +303,15 @@ static struct optional_columns collection_table_init(struct table *table,
         if (!is_listed(one, all))
             continue;
         shown.state |= one->state != KHO_COLLECTION_LIVE || one->fenced || one->quarantined;
+        shown.lock |= one->locked_for_s != 0;
         shown.objects |= one->objects != 0;
         shown.quota |= one->quota_bytes != 0;
         shown.audit |= one->unaudited != 0;
         shown.compression |= one->compression != KHO_COMPRESSION_LZ4;
     }
 
+    if (shown.lock)
+        table->titles[table->columns++] = "LOCKED-FOR";
     if (shown.objects)
         table->titles[table->columns++] = "CONTENT";
     if (shown.quota)
@@ -297,6 +339,10 @@ static void table_add_collection(struct table *table, const struct kho_collectio
     table_add(table, info->expiry ? "on" : "off");
     table_add(table, period_text(keep_deletes_s(info), &text));
 
+    if (shown.lock)
+        table_add(table, info->locked_for_s == 0
+                             ? "off"
+                             : period_text((uint32_t)info->locked_for_s, &text));
     if (shown.objects)
         table_add(table, info->objects ? "objects" : "records");
     if (shown.quota)
@@ -364,6 +410,9 @@ static const struct option_spec create_options[] = {
      "gives a copy no separator."},
     {"retention", "TIME",
      "Delete records this long after they were written, such as 90d or 5y, or 'off'."},
+    {"locked-for", "TIME",
+     "Let nobody replace, delete or erase a record until this long after its write, such as 10y. "
+     "The time can never be shortened."},
     {"expiry", "on|off", "Whether a record may have its own expiry time ('kho put --expires')."},
     {"keep-deletes", "TIME",
      "How long deletions are remembered, and so how long a feed cursor stays valid (default and "
@@ -388,6 +437,7 @@ const struct command command_collection_create = {
                "collection has had keeps that one's erasures, and needs --copy-of.",
     .examples = "kho collection create notes\n"
                 "kho collection create permits --retention 5y\n"
+                "kho collection create invoices-2027 --locked-for 10y\n"
                 "kho collection create scans --objects\n"
                 "kho collection create notes-v2 --copy-of notes --replicas 2\n"
                 "kho collection create orders --separator / --if-missing",
@@ -401,9 +451,10 @@ const struct command command_collection_set = {
     .summary = "Change the settings of a collection.",
     .details =
         "Settings that are not given keep their values; 'kho collection ls' shows them. "
-        "A retention also applies to the records that already exist. If it would delete some at "
-        "once, or if a quota is already exceeded, the command asks first. The repair daemon "
-        "deletes expired records once per hour. A year has 365.25 days.\n\n"
+        "A retention or a lock also applies to the records that already exist. The command asks "
+        "before it sets a lock, if a retention would delete records at once, and if a quota is "
+        "already exceeded. The repair daemon deletes expired records once per hour. A year has "
+        "365.25 days, and whole years are rounded up to whole days.\n\n"
         "After a change of --compression, each node recompacts its small records once, while "
         "its load is low.",
     .examples = "kho collection set permits --retention 5y\n"

@@ -17,6 +17,7 @@
 #include "client/tools/ops/cluster/collection.h"
 #include "client/tools/ops/cluster/names.h"
 #include "client/tools/ops/cluster/trash.h"
+#include "client/tools/ops/collection/locked_drop.h"
 #include "client/tools/ops/collection/rename.h"
 #include "client/tools/ops/policy/harm.h"
 #include "client/tools/ops/policy/policy.h"
@@ -194,13 +195,15 @@ static int drop_connected(const struct args *args, struct connection *connection
         return EXIT_USAGE;
 
     int rc = collection_plan_drop(connection, name, &size, &error);
+    if (rc == 0 && (plan || !args_flag(args, "yes")))
+        rc = locked_drop_check(connection, name, &terminal_observer, &error);
     if (rc == 0 && !plan &&
         !confirm(args, "%s has %s, which would be %s", name, size_text(size, &text),
                  permanently ? "permanently deleted" : "moved to the trash and deleted in 7 days"))
         return EXIT_USAGE;
 
     if (rc == 0 && !plan)
-        rc = collection_drop(connection, name, permanently, &error);
+        rc = locked_drop(connection, name, permanently, &terminal_observer, &error);
 
     /* A missing collection may have been dropped by an earlier run. */
     if (rc != 0 && rc != KHO_ENOCOLLECTION)
@@ -270,19 +273,20 @@ static struct collection_size print_trash(const struct args *args, struct connec
         total.bytes += size.bytes;
         total.partial |= size.partial;
 
-        json_array_append_new(list,
-                              json_pack("{s:s, s:s, s:I, s:I, s:I, s:I, s:b}", "entry", entry->name,
-                                        "collection", entry->former_name, "records",
-                                        (json_int_t)size.records, "bytes", (json_int_t)size.bytes,
-                                        "dropped_s", (json_int_t)entry->trashed_s, "kept_until_s",
-                                        (json_int_t)until_s, "partial", size.partial));
+        json_array_append_new(
+            list, json_pack("{s:s, s:s, s:I, s:I, s:I, s:I, s:b, s:b}", "entry", entry->name,
+                            "collection", entry->former_name, "records", (json_int_t)size.records,
+                            "bytes", (json_int_t)size.bytes, "dropped_s",
+                            (json_int_t)entry->trashed_s, "kept_until_s", (json_int_t)until_s,
+                            "partial", size.partial, "locked", entry->pinned));
 
         table_add(&table, entry->name);
         table_add(&table, entry->former_name);
         table_addf(&table, "%s%s", size.partial ? "at least " : "",
                    human_count(size.records, &text));
         table_add(&table, human_bytes(size.bytes, &text));
-        table_add(&table, clock_time(until_s * 1000, true, &text));
+        table_add(&table,
+                  entry->pinned ? "its locks end" : clock_time(until_s * 1000, true, &text));
     }
 
     print_json_result(json_pack("{s:o}", "trash", list), true);
@@ -328,12 +332,13 @@ static int empty_connected(const struct args *args, struct connection *connectio
                                     trash.count, plural(trash.count), text.text);
     int code = proceed ? EXIT_OK : EXIT_USAGE;
 
-    for (size_t i = 0; code == EXIT_OK && i < trash.count; i++) {
-        int rc = collection_drop(connection, trash.entries[i].name, true, &error);
+    for (size_t i = 0; proceed && i < trash.count; i++) {
+        int rc = locked_drop(connection, trash.entries[i].name, true, &terminal_observer, &error);
 
         /* The repair daemon may have deleted the entry meanwhile. */
         if (rc != 0 && rc != KHO_ENOCOLLECTION)
             code = report_failure(&error);
+        proceed = code == EXIT_OK || rc == KHO_ELOCKED;
     }
 
     if (code == EXIT_OK && trash.count > 0 && !args_flag(args, "json"))

@@ -660,6 +660,21 @@ static void print_quotas(const struct snapshot *snapshot, bool all)
                       !all && quotas > 1 ? "; no other quota is fuller" : "");
 }
 
+/* Prints the number of locked collections, or each of them. */
+static void print_locks(const struct snapshot *snapshot, bool all)
+{
+    struct small_text period;
+    size_t locks = 0;
+    LIST_EACH (one, snapshot->collections) {
+        if (one->locked_for_s > 0 && all)
+            PRINT_ROW(locks > 0 ? "" : "Locked", "%s, for %s after each write", one->name,
+                      period_words(one->locked_for_s, &period));
+        locks += one->locked_for_s > 0;
+    }
+    if (locks > 0 && !all)
+        PRINT_ROW("Locked", "%zu collection%s", locks, plural(locks));
+}
+
 static void principal_table(const struct snapshot *snapshot, struct table *ret_table)
 {
     struct small_text text;
@@ -732,6 +747,7 @@ void snapshot_print(const struct snapshot *snapshot, bool details)
     print_erasure(snapshot, details);
     print_throttled(&snapshot->security);
     print_quotas(snapshot, details);
+    print_locks(snapshot, details);
 
     print_settings(snapshot);
     if (details)

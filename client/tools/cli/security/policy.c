@@ -16,6 +16,7 @@
 #include "client/tools/ops/backup/repository/saved_map.h"
 #include "client/tools/ops/cluster/reserved.h"
 #include "client/tools/ops/policy/harm.h"
+#include "client/tools/ops/policy/lock_rules.h"
 #include "client/tools/program/key_options.h"
 
 /* Prints the policy of `map`, and returns the exit code. */
@@ -132,6 +133,10 @@ static bool accept_effects(const struct args *args, struct connection *connectio
 
     for (size_t i = 0; i < plan->result.collection_count; i++) {
         const struct kho_collection_info *next = &plan->result.collections[i];
+        const struct kho_map map = policy_map(connection);
+        if (lock_rules_describe(&map, policy_collection(&plan->current, next->name), next, harm) &&
+            !accept_effect(args, harm))
+            return false;
         if (harm_of_settings(connection, next->name, next,
                              KHO_SET_RETENTION | KHO_SET_EXPIRY | KHO_SET_QUOTA, &terminal_observer,
                              harm) &&

@@ -48,6 +48,8 @@ bool trash_find_overdue(const struct connection *connection, const char *name,
 {
     struct trash trash = trash_list(connection, name);
     uint64_t time_ms;
+    while (trash.count > 0 && trash.entries[trash.count - 1].pinned)
+        trash.count--;
     bool overdue = trash.count > 0 && kho_cluster_time(connection->client, &time_ms) == 0 &&
                    trash.entries[trash.count - 1].trashed_s + TRASH_KEEP_S < time_ms / 1000;
     if (overdue)

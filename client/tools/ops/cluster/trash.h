@@ -19,8 +19,9 @@ struct trash trash_list(const struct connection *connection, const char *name);
 /* Gets the first entry of trash_list(). Returns false if there is none. */
 bool trash_find(const struct connection *connection, const char *name,
                 struct kho_map_collection *ret_entry);
-/* Gets the oldest entry of trash_list() if its time is over. That needs the clocks of the client
- * and of a majority of the nodes to agree (R15.5), so the nodes must have responded recently. */
+/* Gets the oldest entry of trash_list() that no lock pins, if its time is over. That needs the
+ * clocks of the client and of a majority of the nodes to agree (R15.5), so the nodes must have
+ * responded recently. */
 bool trash_find_overdue(const struct connection *connection, const char *name,
                         struct kho_map_collection *ret_entry);
 

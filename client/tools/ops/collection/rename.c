@@ -17,6 +17,7 @@
 #include "client/tools/ops/erasure/ledger.h"
 #include "client/tools/ops/identity/former_names.h"
 #include "client/tools/ops/policy/document.h"
+#include "client/tools/ops/policy/lock_rules.h"
 #include "client/tools/ops/policy/policy.h"
 #include "client/tools/ops/transfer/csv_layout.h"
 
@@ -97,6 +98,9 @@ int rename_check(struct connection *connection, const struct rename *rename,
     int rc = check_movable(from, error);
     if (rc != 0 || holder == from)
         return rc;
+    if (lock_rules_check_name(connection, from, error) != 0 ||
+        lock_rules_check_name(connection, holder, error) != 0)
+        return KHO_ELOCKED;
 
     if (holder != NULL && !rename->take_over)
         return ops_fail(error, KHO_ECOLLECTIONEXISTS,

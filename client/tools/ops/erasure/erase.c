@@ -182,6 +182,7 @@ static int explain_failure(const struct erase *erase, int status, bool has_recei
                  name);
         return name_obstacles(erase);
     case KHO_EHELD:
+    case KHO_ELOCKED:
         return ops_fail(erase->error, status, "cannot erase in '%s': %s", name,
                         kho_denial(erase->connection->client));
     case -EBUSY:

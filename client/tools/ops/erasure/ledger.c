@@ -25,6 +25,7 @@
 #include "client/tools/ops/erasure/receipt_call.h"
 #include "client/tools/ops/identity/former_names.h"
 #include "client/tools/ops/policy/document.h"
+#include "client/tools/ops/policy/lock_rules.h"
 
 enum { BATCH_RECORDS = 1024, BATCHES_IN_FLIGHT_MAX = 8 };
 
@@ -195,6 +196,17 @@ bool ledger_suppresses(const struct ledger *ledger, const void *key, size_t key_
     return version.counter <= ledger->newest &&
            version_compare((struct version){version.counter, version.writer},
                            erased_below(ledger, key, key_len)) < 0;
+}
+
+bool ledger_suppresses_in(const struct ledger *ledger, const struct kho_collection_info *collection,
+                          const struct kho_result *record)
+{
+    const bool is_older = ledger_suppresses(ledger, record->key, record->key_len, record->version);
+    if (!is_older || collection == NULL || collection->locked_for_s == 0)
+        return is_older;
+
+    const struct version entry = erased_below(ledger, record->key, record->key_len);
+    return entry.counter >> KHO_COUNTER_TIME_BITS >= lock_rules_end_ms(collection, record);
 }
 
 bool ledger_is_unknown_to(const struct ledger *ledger, const struct ledger *other, const void *key,
@@ -764,6 +776,8 @@ struct applying {
     struct ledger_items
         keys;          /* the keys to erase, each on the condition that its record is older */
     bool node_missing; /* some node has not accepted a recompaction */
+    struct kho_collection_info settings; /* of the collection */
+    uint64_t locked;                     /* the suppressed records that their lock keeps */
 };
 
 static void applying_add(struct applying *applying, const void *key, size_t key_len)
@@ -780,7 +794,10 @@ static void applying_visit(void *arg, const struct kho_result *record)
 {
     struct applying *applying = arg;
     KHO_ASSERT(is_suppressed(applying->ledger, record));
-    applying_add(applying, record->key, record->key_len);
+    if (ledger_suppresses_in(applying->ledger, &applying->settings, record))
+        applying_add(applying, record->key, record->key_len);
+    else
+        applying->locked++;
 }
 
 static int applying_receipt(int status, const struct kho_receipt *receipt, void *arg)
@@ -829,8 +846,15 @@ static int applying_run(struct applying *applying, struct connection *connection
     struct walk walk = walk_for(applying->ledger, applying_visit, applying);
     size_t located = applying->keys.count;
     walk.observer = applying->observer;
+    if (connection_has_collection(connection, name))
+        applying->settings = *connection_collection(connection, name);
     int status = walk_suppressed(applying->ledger, walk, connection, name);
     const bool has_keys = applying->keys.count > 0;
+    if (applying->locked > 0)
+        ops_warn(applying->observer,
+                 "warning: the ledger of erasures covers locked records of '%s', which "
+                 "stay; " LEDGER_ADVICE,
+                 name);
 
     /* A kill could come between the deletes and the recompaction, so first tell ledger_catch_up().
      * With `always_recompacts` that is unnecessary, because a repetition asks for the recompaction

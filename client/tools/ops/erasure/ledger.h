@@ -88,6 +88,10 @@ bool ledger_suppresses(const struct ledger *ledger, const void *key, size_t key_
 /* Returns true if the record's key has been erased, whatever its version is. Of `objects`, only
  * the heads count, because each upload has chunks with other keys. */
 bool ledger_has_key(const struct ledger *ledger, const struct kho_result *record, bool objects);
+/* Works like ledger_suppresses() for a record of this collection, which may be NULL. An entry from
+ * the time of the record's lock does not count, because no erasure can have written it (R20). */
+bool ledger_suppresses_in(const struct ledger *ledger, const struct kho_collection_info *collection,
+                          const struct kho_result *record);
 /* Returns the version below which the key's values are erased, or zero. */
 struct kho_version ledger_erased_below(const struct ledger *ledger, const void *key,
                                        size_t key_len);

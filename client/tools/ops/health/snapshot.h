@@ -71,6 +71,7 @@ struct snapshot_collection {
     bool is_trial;                /* it is an unused copy (unused_copy.h) that is being filled */
     bool expires;                 /* it has a retention, or allows expiry times */
     uint64_t quota_bytes;         /* 0 for none */
+    uint64_t locked_for_s;        /* 0 for no lock */
     uint64_t shard_quota_percent; /* 0 unless a node reports this collection as its fullest */
     uint64_t tombstones_percent;  /* the same, for a shard's allowance for tombstones alone */
     struct collection_contents {

@@ -161,6 +161,7 @@ static void copy_settings(struct snapshot *snapshot, const struct kho_cluster_in
         collection->expires = from->retention_s > 0 || from->expiry;
         collection->unaudited = from->unaudited;
         collection->quota_bytes = from->quota_bytes;
+        collection->locked_for_s = from->locked_for_s;
 
         /* Each node reports only the collection that is closest to its quota in some shard. */
         LIST_EACH (node, snapshot->nodes) {

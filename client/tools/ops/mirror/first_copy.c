@@ -92,7 +92,8 @@ static int write_page(struct copy_lane *own)
     struct first_copy *job = own->job;
     struct copy copy = {
         .remote = &own->target.remote, .collection = job->to, .read_s = own->page.requested_s};
-    struct kho_result *records = session_filter(&own->page, &job->track->ledger, &copy.count);
+    struct kho_result *records =
+        session_filter(&own->page, &job->track->ledger, &copy, &copy.count);
     copy.records = records;
     if (copy.count < own->page.completion.count)
         job->omits = true;

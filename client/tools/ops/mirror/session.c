@@ -36,13 +36,15 @@ void session_announce(const struct track *track, enum mirror_event_kind kind)
 }
 
 struct kho_result *session_filter(const struct page *page, const struct ledger *ledger,
-                                  size_t *ret_count)
+                                  const struct copy *copy, size_t *ret_count)
 {
+    const struct kho_collection_info *to =
+        connection_collection(copy->remote->connection, copy->collection);
     const struct kho_completion *read = &page->completion;
     struct kho_result *records = ops_copy(read->records, read->count * sizeof *records);
     *ret_count = 0;
     for (const struct kho_result *one = read->records; one < read->records + read->count; one++)
-        if (one->deleted || !ledger_suppresses(ledger, one->key, one->key_len, one->version))
+        if (one->deleted || !ledger_suppresses_in(ledger, to, one))
             records[(*ret_count)++] = *one;
     return records;
 }
@@ -482,7 +484,7 @@ int stream_write(struct mirror *mirror, const struct stream *stream, const struc
 
     struct copy copy = {
         .remote = &mirror->target.remote, .collection = stream->to, .read_s = page->requested_s};
-    struct kho_result *records = session_filter(page, ledger, &copy.count);
+    struct kho_result *records = session_filter(page, ledger, &copy, &copy.count);
     if (copy.count < read->count)
         stream->track->claim.state.omitting_id = stream->to_id;
     copy.records = records;

@@ -124,11 +124,13 @@ struct mirror {
     struct ops_progress progress;
 };
 
+struct copy;
+
 void session_announce(const struct track *track, enum mirror_event_kind kind);
-/* Returns the records of a page that the ledger allows, for the caller to free. If there are
- * others, the caller sets the state's `omitting_id`. Any thread may call it. */
+/* Returns the records of a page that the ledger allows in the copy's collection, for the caller to
+ * free. If there are others, the caller sets the state's `omitting_id`. Any thread may call it. */
 struct kho_result *session_filter(const struct page *page, const struct ledger *ledger,
-                                  size_t *ret_count);
+                                  const struct copy *copy, size_t *ret_count);
 /* Adds a page that has been written to `progress`. */
 void session_count(const struct page *page, struct ops_progress *progress);
 /* Returns `status`. If that is an error, it describes it as a failure in the cluster `side`. */

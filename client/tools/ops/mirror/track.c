@@ -17,6 +17,7 @@
 #include <internal/base/base.h>
 #include <internal/base/clock.h>
 #include <internal/base/family.h>
+#include <internal/base/period.h>
 
 #include "client/tools/ops/base/escape.h"
 #include "client/tools/ops/base/text.h"
@@ -31,6 +32,7 @@
 #include "client/tools/ops/mirror/protection.h"
 #include "client/tools/ops/mirror/revocations.h"
 #include "client/tools/ops/mirror/unshared.h"
+#include "client/tools/ops/policy/lock_rules.h"
 #include "client/tools/ops/policy/policy.h"
 
 /* The intervals at which the ledgers are read and applied. Applying them may list all keys. */
@@ -191,11 +193,31 @@ static int check_not_emptied(const struct track *track, const struct kho_collect
         replaced->name);
 }
 
+/* Only a later state of itself replaces a locked collection, as in a failback (map_lock.h). */
+static int check_lock_continues(const struct track *track, const struct view *view,
+                                const struct kho_collection_info *replaced)
+{
+    struct kho_map_collection entry;
+    if (!lock_rules_find_pinned(session_target(track->mirror), replaced->name, &entry))
+        return 0;
+    if (replaced->dataset != view->source->dataset)
+        return ops_fail(track->mirror->error, KHO_ELOCKED,
+                        "the target has another collection with this name, which is locked and "
+                        "cannot be replaced; mirror only the other collections");
+    if (period_ms(view->source->locked_for_s) < period_ms(replaced->locked_for_s))
+        return ops_fail(track->mirror->error, KHO_ELOCKED,
+                        "the target's collection has a longer lock; give the source's the same one "
+                        "with 'kho collection set --locked-for'");
+    return 0;
+}
+
 /* An empty namesake needs no fence, so it does not show that the target is out of service. */
 static int check_take_over(const struct track *track, const struct view *view,
                            const struct kho_collection_info *replaced)
 {
-    int rc = check_not_emptied(track, replaced);
+    int rc = check_lock_continues(track, view, replaced);
+    if (rc == 0)
+        rc = check_not_emptied(track, replaced);
     if (rc == 0)
         rc = track_check_replaced(track->mirror, track->claim.dataset, replaced);
     const bool is_unfenced = replaced->state == KHO_COLLECTION_LIVE && !replaced->fenced;

@@ -77,6 +77,8 @@ static const struct setting {
     {"expiry", MEMBER(expiry), TYPE_CHOICE, "off", "on", 1, 1, KHO_SET_EXPIRY},
     {"keep-deletes", MEMBER(keep_deletes_s), TYPE_PERIOD, "1d", "a longer time such as 7d", DAY_S,
      UINT32_MAX, KHO_SET_KEEP_DELETES},
+    {"locked-for", MEMBER(locked_for_s), TYPE_PERIOD, "off", "a time such as 90d or 10y", 1,
+     UINT32_MAX, KHO_SET_LOCK},
     {"objects", MEMBER(objects), TYPE_CHOICE, "off", "on", 1, 1, 0},
     {"quota", MEMBER(quota_bytes), TYPE_SIZE, "off", "a size of at least 1K, such as 20G", 1,
      INT64_MAX, KHO_SET_QUOTA},

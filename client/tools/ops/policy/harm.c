@@ -81,7 +81,8 @@ bool harm_of_settings(struct connection *connection, const char *name,
         return false;
 
     /* Only the rules that become stricter count. The others already apply. */
-    struct kho_collection_info added = {.state = KHO_COLLECTION_LIVE};
+    struct kho_collection_info added = {.state = KHO_COLLECTION_LIVE,
+                                        .locked_for_s = current->locked_for_s};
     if ((which & KHO_SET_RETENTION) != 0 &&
         is_stricter(settings->retention_s, current->retention_s))
         added.retention_s = settings->retention_s;

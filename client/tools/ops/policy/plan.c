@@ -11,11 +11,14 @@
 
 #include <internal/base/family.h>
 
+#include <internal/base/period.h>
+
 #include "client/tools/ops/base/memory.h"
 #include "client/tools/ops/cluster/names.h"
 #include "client/tools/ops/cluster/reserved.h"
 #include "client/tools/ops/cluster/topology.h"
 #include "client/tools/ops/policy/fit.h"
+#include "client/tools/ops/policy/lock_rules.h"
 #include "client/tools/ops/policy/revocation.h"
 
 /* --- Merging ---------------------------------------------------------------------------------- */
@@ -44,6 +47,18 @@ static int merge_collection(struct policy_plan *plan, struct kho_collection_info
         return ops_fail(error, refuse_setting(plan, wanted.name, "replicas"),
                         "%s: %u replicas exceed the cluster's %u; lower the number", wanted.name,
                         wanted.replicas, default_replicas);
+
+    /* The policy of a backup or of a mirror's source may be from before a lock was lengthened. */
+    const bool is_saved = (plan->flags & (POLICY_SET_STATES | POLICY_SET_TRASH_GRANTS)) != 0;
+    if (is_saved && existing != NULL && existing->state == KHO_COLLECTION_LIVE &&
+        period_ms(wanted.locked_for_s) < period_ms(existing->locked_for_s)) {
+        wanted.locked_for_s = existing->locked_for_s;
+        wanted.retention_s = existing->retention_s;
+    }
+    if (lock_rules_check(map, existing, &wanted, error) != 0) {
+        (void)refuse_setting(plan, wanted.name, "locked-for");
+        return KHO_ELOCKED;
+    }
 
     /* policy_from_map() gives the cluster's count as 0, so any other spelling would look like a
      * change. */

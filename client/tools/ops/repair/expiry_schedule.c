@@ -6,6 +6,7 @@
 
 #include <internal/base/aged_version.h>
 #include <internal/base/base.h>
+#include <internal/base/period.h>
 #include <jansson.h>
 
 #include "client/tools/ops/base/escape.h"
@@ -18,12 +19,15 @@ enum { ENTRY_BYTES = sizeof(struct expiry_entry) + 16 };
 
 uint64_t expiry_due_ms(const struct kho_collection_info *settings, const struct kho_result *record)
 {
+    const uint64_t born_ms = aged_born_ms(record->version);
     uint64_t due_ms = UINT64_MAX;
     if (settings->retention_s != 0)
-        due_ms = aged_born_ms(record->version) + settings->retention_s * UINT64_C(1000);
+        due_ms = born_ms + period_ms(settings->retention_s);
     if (settings->expiry && record->expires_s != 0)
         due_ms = kho_min(due_ms, record->expires_s * UINT64_C(1000));
-    return due_ms;
+    return settings->locked_for_s != 0
+               ? kho_max(due_ms, born_ms + period_ms(settings->locked_for_s))
+               : due_ms;
 }
 
 void expiry_schedule_reset(struct expiry_schedule *schedule,

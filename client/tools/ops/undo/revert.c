@@ -15,6 +15,7 @@
 
 #include <internal/base/aged_version.h>
 #include <internal/base/clock.h>
+#include <internal/base/period.h>
 #include <internal/base/placeholder.h>
 
 #include "client/lib/object/commit.h"
@@ -89,7 +90,8 @@ static uint32_t end_s_of(const struct revert *revert, const struct changed_key *
 {
     const struct kho_collection_info *settings = &revert->history->settings;
     uint64_t born_s = (aged_born_ms(key->saved.version) + 999) / 1000;
-    uint64_t end_s = settings->retention_s != 0 ? born_s + settings->retention_s : UINT32_MAX;
+    uint64_t end_s =
+        settings->retention_s != 0 ? born_s + period_ms(settings->retention_s) / 1000 : UINT32_MAX;
     bool expires = settings->expiry && key->saved.expires_s != 0;
     return (uint32_t)kho_min(end_s, expires ? key->saved.expires_s : UINT32_MAX);
 }

@@ -13,6 +13,7 @@
 
 #include "client/tools/ops/cluster/collection.h"
 #include "client/tools/ops/cluster/reserved.h"
+#include "client/tools/ops/collection/locked_drop.h"
 #include "client/tools/ops/collection/rename.h"
 #include "client/tools/s3/protocol/budget.h"
 #include "client/tools/s3/protocol/document.h"
@@ -168,7 +169,7 @@ static int delete_through_trash(struct api *api, struct connection *connection,
         return KHO_ENOCOLLECTION;
 
     /* A drop that has failed temporarily may have been committed all the same. */
-    int status = collection_drop(connection, bucket->name, false, &error);
+    int status = locked_drop(connection, bucket->name, false, NULL, &error);
     if (status != 0)
         return kho_error_is_retryable(status) ? KHO_EINDOUBT : status;
 

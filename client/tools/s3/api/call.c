@@ -55,6 +55,8 @@ enum s3_error call_error(int status, const char **ret_message)
         {KHO_EDENIED, S3_ACCESS_DENIED,
          "The gateway lacks a grant. Only an admin's gateway can create or delete buckets."},
         {KHO_EHELD, S3_ACCESS_DENIED, "A legal hold preserves these records."},
+        {KHO_ELOCKED, S3_ACCESS_DENIED,
+         "The bucket is locked, so an object cannot be replaced or deleted before its lock ends."},
         {-EROFS, S3_ACCESS_DENIED, "The bucket is a mirror's copy, which can only be read."},
         {-ESTALE, S3_ACCESS_DENIED, "The bucket is fenced. Use the site that has taken over."},
         {-EKEYREVOKED, S3_ACCESS_DENIED, S3_AUTHORITY_ENDED},

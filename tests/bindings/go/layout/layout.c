@@ -94,6 +94,7 @@ CONSTANT(EUNSIGNED);
 CONSTANT(EQUOTA);
 CONSTANT(EAUDIT);
 CONSTANT(EHELD);
+CONSTANT(ELOCKED);
 CONSTANT(ECHANGED);
 CONSTANT(ECURSOR);
 CONSTANT(EUNDECIDABLE);
@@ -150,6 +151,7 @@ MEMBER(collection_info, unaudited);
 MEMBER(collection_info, kind);
 MEMBER(collection_info, state);
 MEMBER(collection_info, dataset);
+MEMBER(collection_info, locked_for_s);
 
 SIZE(counter);
 MEMBER(counter, name);
@@ -185,6 +187,7 @@ MEMBER(request, quota_bytes);
 MEMBER(request, unaudited);
 MEMBER(request, compression);
 MEMBER(request, actor);
+MEMBER(request, locked_for_s);
 MEMBER(request, reserved);
 
 SIZE(completion);

@@ -488,6 +488,7 @@ class CreateCollection(Command):
         replicas: int | None,
         expiry: bool,
         retention: float | None,
+        locked_for: float | None,
         keep_deletes: float | None,
         quota_bytes: int | None,
         audit: bool,
@@ -504,6 +505,7 @@ class CreateCollection(Command):
         self.request.flags = native.REQUEST_OBJECTS if objects else 0
         self.request.expiry = bool(expiry)
         self.request.retention_s = _seconds(retention, "retention")
+        self.request.locked_for_s = _seconds(locked_for, "locked_for")
         self.request.keep_deletes_s = _seconds(keep_deletes, "keep_deletes")
         self.request.quota_bytes = unsigned(
             quota_bytes or 0, "quota_bytes", 64
@@ -554,6 +556,7 @@ class ListCollections(_GeneralCall[list[Collection]]):
                 compressions.get(info.compression),
                 bool(info.objects),
                 _ledgers(completion, info.dataset),
+                info.locked_for_s or None,
             )
 
             # The map also has ledgers, legal holds, and collections that are

@@ -41,8 +41,8 @@ class ErrorClass(enum.Enum):
             the work.
         DENIED: A right is missing, or a certificate is refused. Ask an admin
             for a grant or a certificate.
-        BLOCKED: A condition such as a full disk, a quota or a legal hold
-            prevents the call. Retry after an admin has ended it.
+        BLOCKED: A condition such as a full disk, a quota, a legal hold or a
+            lock prevents the call. Retry after it has ended.
         MISCONFIGURED: An address, a key, a clock or another part of the setup
             is wrong. Correct what the message names.
         DAMAGED: Data is corrupt or lost. Repair it, or use another copy.

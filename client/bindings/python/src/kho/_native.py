@@ -69,7 +69,8 @@ struct kho_collection_info {
     uint8_t state;
     uint8_t objects;
     uint64_t dataset;
-    uint64_t reserved[4];
+    uint64_t locked_for_s;
+    uint64_t reserved[3];
 };
 
 struct kho_counter {
@@ -107,7 +108,8 @@ struct kho_request {
     int unaudited;
     int compression;
     const char *actor;
-    uint64_t reserved[4];
+    uint64_t locked_for_s;
+    uint64_t reserved[3];
 };
 
 struct kho_completion {

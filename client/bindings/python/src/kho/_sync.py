@@ -461,6 +461,7 @@ class Client:
         replicas: int | None = None,
         expiry: bool = False,
         retention: float | None = None,
+        locked_for: float | None = None,
         keep_deletes: float | None = None,
         quota_bytes: int | None = None,
         audit: bool = True,
@@ -479,6 +480,9 @@ class Client:
             expiry: Allow put() to set `expires`.
             retention: Records expire this many seconds after they are written.
                 Less than a day is refused (EINVAL).
+            locked_for: For this many seconds after its write, a record can be
+                neither replaced, deleted nor erased (ELOCKED). A put of the
+                same value succeeds. The time can never be shortened.
             keep_deletes: How long a feed's cursor stays valid, in seconds.
                 None is the minimum of one day.
             quota_bytes: Puts fail with EQUOTA once the records take about this
@@ -497,6 +501,7 @@ class Client:
                 replicas=replicas,
                 expiry=expiry,
                 retention=retention,
+                locked_for=locked_for,
                 keep_deletes=keep_deletes,
                 quota_bytes=quota_bytes,
                 audit=audit,

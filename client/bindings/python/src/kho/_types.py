@@ -135,6 +135,7 @@ class Collection:
     compression: Compression | None  # None for a method of a later libkho
     objects: bool = False
     ledgers: tuple[str, ...] = ()  # the collections that record its erasures
+    locked_for: int | None = None
 
 
 @dataclass(slots=True)

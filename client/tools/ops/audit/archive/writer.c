@@ -18,6 +18,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <internal/base/period.h>
 #include <internal/base/quantities.h>
 #include <internal/proto/audit_directory.h>
 
@@ -594,7 +595,7 @@ static int first_volume_expire(struct writer *writer, uint64_t end_ms, uint32_t 
 
 int writer_expire(struct writer *writer, uint32_t retention_s, uint64_t cluster_ms)
 {
-    uint64_t retention_ms = (uint64_t)retention_s * 1000, end_ms;
+    uint64_t retention_ms = period_ms(retention_s), end_ms;
     int status = 0;
     while (status == 0 && retention_s != 0 && (end_ms = first_volume_end_ms(writer)) < cluster_ms &&
            cluster_ms - end_ms >= retention_ms)

@@ -21,6 +21,7 @@
 #include <internal/base/aged_version.h>
 #include <internal/base/base.h>
 #include <internal/base/hash.h>
+#include <internal/base/period.h>
 
 #include "client/lib/object/head.h"
 #include "client/tools/ops/base/memory.h"
@@ -69,8 +70,13 @@ static uint32_t expires_s_of(const struct kho_collection_info *settings,
     uint64_t expires_s =
         settings->expiry && record->expires_s != 0 ? record->expires_s : UINT32_MAX;
     if (settings->retention_s != 0)
-        expires_s =
-            kho_min(expires_s, aged_born_ms(record->version) / 1000 + settings->retention_s);
+        expires_s = kho_min(expires_s, aged_born_ms(record->version) / 1000 +
+                                           period_ms(settings->retention_s) / 1000);
+    if (settings->locked_for_s != 0)
+        expires_s = kho_min(
+            kho_max(expires_s,
+                    (aged_born_ms(record->version) + period_ms(settings->locked_for_s)) / 1000),
+            UINT32_MAX);
     return settings->kind == KHO_COLLECTION_HOLD ? UINT32_MAX : (uint32_t)expires_s;
 }
 

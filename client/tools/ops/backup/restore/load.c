@@ -203,7 +203,7 @@ static void leave_out_suppressed(struct loader *loader, struct point_block *bloc
     size_t kept = 0;
     for (size_t i = 0; i < block->count; i++) {
         const struct kho_result *record = &block->records[i];
-        if (ledger_suppresses(&load->item->ledger, record->key, record->key_len, record->version))
+        if (ledger_suppresses_in(&load->item->ledger, &load->item->saved, record))
             loader->erased++;
         else if (!ledger_suppresses(&load->replaced, record->key, record->key_len, record->version))
             block->records[kept++] = *record;

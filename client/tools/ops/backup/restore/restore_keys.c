@@ -14,6 +14,7 @@
 
 #include <internal/base/aged_version.h>
 #include <internal/base/clock.h>
+#include <internal/base/period.h>
 
 #include "client/lib/object/commit.h"
 #include "client/tools/ops/backup/restore/erasures.h"
@@ -263,8 +264,7 @@ static int ask_guard(struct restore_keys *keys, struct restored_key *first, size
 
 static bool is_expired(const struct restore_keys *keys, const struct restored_key *key)
 {
-    uint64_t now_ms = wall_clock_ms(),
-             kept_ms = item_of(keys)->settings.retention_s * UINT64_C(1000);
+    uint64_t now_ms = wall_clock_ms(), kept_ms = period_ms(item_of(keys)->settings.retention_s);
     return (key->saved.expires_s != 0 && key->saved.expires_s <= now_ms / 1000) ||
            (kept_ms != 0 && aged_born_ms(key->saved.version) + kept_ms < now_ms);
 }

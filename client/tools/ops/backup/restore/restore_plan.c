@@ -34,6 +34,7 @@
 #include "client/tools/ops/cluster/rules.h"
 #include "client/tools/ops/cluster/unused_copy.h"
 #include "client/tools/ops/copy/copy.h"
+#include "client/tools/ops/policy/lock_rules.h"
 #include "client/tools/ops/policy/policy.h"
 
 static const struct inventory_head *target_head(const struct restore_plan *plan)
@@ -824,6 +825,8 @@ static int check_name(struct restore_plan *plan, struct ops_error *error)
 
     if (options->keys_only)
         return existing != NULL ? 0 : ops_no_collection(error, options->name);
+    if (options->take_over && lock_rules_check_name(plan->remote.connection, existing, error) != 0)
+        return KHO_ELOCKED;
     if (existing != NULL && !options->take_over)
         return ops_fail(error, KHO_ECOLLECTIONEXISTS,
                         "a collection named %s already exists, so nothing was restored; choose "
@@ -986,6 +989,7 @@ static int plan_collection(struct restore_plan *plan, struct ops_error *error)
     /* These settings belong to the name, so they stay as they are in a take-over. */
     if (existing != NULL) {
         item->settings.retention_s = existing->retention_s;
+        item->settings.locked_for_s = existing->locked_for_s;
         item->settings.expiry = existing->expiry;
     }
 

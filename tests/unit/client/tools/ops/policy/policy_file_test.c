@@ -161,7 +161,7 @@ static bool is_history(size_t offset)
         {88, 4},  /* loss_epoch */
         {94, 1},  /* withdrawn */
         {104, 8}, /* dataset */
-        {112, 8}, /* trashed_s, locked_for_s */
+        {112, 4}, /* trashed_s */
         {120, 2}, /* kind and state */
         {122, 5}, /* inherited, was_mirrored, fenced, quarantined and pinned */
     };

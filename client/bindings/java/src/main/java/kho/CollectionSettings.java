@@ -17,9 +17,11 @@ import java.util.OptionalInt;
  * @param isAudited whether a secured cluster logs each access to a record
  * @param compression the compression of cold data
  * @param hasObjects whether the collection holds objects instead of records
+ * @param lockedFor how long after a write its record cannot change, or zero for no lock
  */
 public record CollectionSettings(OptionalInt separator, int replicas, boolean hasExpiry, Duration retention,
-        Duration keepDeletes, long quotaBytes, boolean isAudited, Compression compression, boolean hasObjects) {
+        Duration keepDeletes, long quotaBytes, boolean isAudited, Compression compression, boolean hasObjects,
+        Duration lockedFor) {
     /** How the nodes compress small records in the background, in the order of enum kho_compression. */
     public enum Compression {
         /** Has the fastest reads from disk. */
@@ -56,7 +58,15 @@ public record CollectionSettings(OptionalInt separator, int replicas, boolean ha
         }
         retention = wholeSeconds(retention);
         keepDeletes = wholeSeconds(keepDeletes);
+        lockedFor = wholeSeconds(lockedFor);
         requireNonNull(compression, "the compression is null");
+    }
+
+    /** Creates settings without a lock. */
+    public CollectionSettings(OptionalInt separator, int replicas, boolean hasExpiry, Duration retention,
+            Duration keepDeletes, long quotaBytes, boolean isAudited, Compression compression, boolean hasObjects) {
+        this(separator, replicas, hasExpiry, retention, keepDeletes, quotaBytes, isAudited, compression, hasObjects,
+                Duration.ZERO);
     }
 
     /**
@@ -66,8 +76,8 @@ public record CollectionSettings(OptionalInt separator, int replicas, boolean ha
      * @throws IllegalArgumentException if the value is not from 0 to 255
      */
     public CollectionSettings withSeparator(int separator) {
-        return new CollectionSettings(OptionalInt.of(separator),
-                replicas, hasExpiry, retention, keepDeletes, quotaBytes, isAudited, compression, hasObjects);
+        return new CollectionSettings(OptionalInt.of(separator), replicas, hasExpiry, retention, keepDeletes,
+                quotaBytes, isAudited, compression, hasObjects, lockedFor);
     }
 
     /**
@@ -76,8 +86,8 @@ public record CollectionSettings(OptionalInt separator, int replicas, boolean ha
      * @throws IllegalArgumentException if the number is negative
      */
     public CollectionSettings withReplicas(int replicas) {
-        return new CollectionSettings(
-                separator, replicas, hasExpiry, retention, keepDeletes, quotaBytes, isAudited, compression, hasObjects);
+        return new CollectionSettings(separator, replicas, hasExpiry, retention, keepDeletes, quotaBytes, isAudited,
+                compression, hasObjects, lockedFor);
     }
 
     /**
@@ -90,32 +100,32 @@ public record CollectionSettings(OptionalInt separator, int replicas, boolean ha
         if (quotaBytes < 0) {
             throw new IllegalArgumentException("a quota must not be negative, but is " + quotaBytes);
         }
-        return new CollectionSettings(
-                separator, replicas, hasExpiry, retention, keepDeletes, quotaBytes, isAudited, compression, hasObjects);
+        return new CollectionSettings(separator, replicas, hasExpiry, retention, keepDeletes, quotaBytes, isAudited,
+                compression, hasObjects, lockedFor);
     }
 
     /** Returns settings in which a secured cluster logs each access to a record, or does not. */
     public CollectionSettings withAudit(boolean audit) {
-        return new CollectionSettings(
-                separator, replicas, hasExpiry, retention, keepDeletes, quotaBytes, audit, compression, hasObjects);
+        return new CollectionSettings(separator, replicas, hasExpiry, retention, keepDeletes, quotaBytes, audit,
+                compression, hasObjects, lockedFor);
     }
 
     /** Returns settings with this compression of cold data. */
     public CollectionSettings withCompression(Compression compression) {
-        return new CollectionSettings(
-                separator, replicas, hasExpiry, retention, keepDeletes, quotaBytes, isAudited, compression, hasObjects);
+        return new CollectionSettings(separator, replicas, hasExpiry, retention, keepDeletes, quotaBytes, isAudited,
+                compression, hasObjects, lockedFor);
     }
 
     /** Returns settings of a collection that holds objects (see {@link Client#createObject}). */
     public CollectionSettings withObjects() {
-        return new CollectionSettings(
-                separator, replicas, hasExpiry, retention, keepDeletes, quotaBytes, isAudited, compression, true);
+        return new CollectionSettings(separator, replicas, hasExpiry, retention, keepDeletes, quotaBytes, isAudited,
+                compression, true, lockedFor);
     }
 
     /** Returns settings that allow or forbid {@link Item#expiringAt}. */
     public CollectionSettings withExpiry(boolean expiry) {
-        return new CollectionSettings(
-                separator, replicas, expiry, retention, keepDeletes, quotaBytes, isAudited, compression, hasObjects);
+        return new CollectionSettings(separator, replicas, expiry, retention, keepDeletes, quotaBytes, isAudited,
+                compression, hasObjects, lockedFor);
     }
 
     /**
@@ -125,8 +135,8 @@ public record CollectionSettings(OptionalInt separator, int replicas, boolean ha
      * @throws IllegalArgumentException if the period is negative or longer than 136 years
      */
     public CollectionSettings withRetention(Duration period) {
-        return new CollectionSettings(
-                separator, replicas, hasExpiry, period, keepDeletes, quotaBytes, isAudited, compression, hasObjects);
+        return new CollectionSettings(separator, replicas, hasExpiry, period, keepDeletes, quotaBytes, isAudited,
+                compression, hasObjects, lockedFor);
     }
 
     /**
@@ -135,8 +145,20 @@ public record CollectionSettings(OptionalInt separator, int replicas, boolean ha
      * @throws IllegalArgumentException if the period is negative or longer than 136 years
      */
     public CollectionSettings withKeepDeletes(Duration period) {
-        return new CollectionSettings(
-                separator, replicas, hasExpiry, retention, period, quotaBytes, isAudited, compression, hasObjects);
+        return new CollectionSettings(separator, replicas, hasExpiry, retention, period, quotaBytes, isAudited,
+                compression, hasObjects, lockedFor);
+    }
+
+    /**
+     * Returns settings in which a record can be neither replaced, deleted nor erased for this long
+     * after its write. Such a call fails with {@code ELOCKED}, but a put of the same value succeeds.
+     * The time can never be shortened. Zero means no lock.
+     *
+     * @throws IllegalArgumentException if the period is negative or longer than 136 years
+     */
+    public CollectionSettings withLockedFor(Duration period) {
+        return new CollectionSettings(separator, replicas, hasExpiry, retention, keepDeletes, quotaBytes, isAudited,
+                compression, hasObjects, period);
     }
 
     private static Duration wholeSeconds(Duration period) {

@@ -134,7 +134,8 @@ record Completion(Request request, long struct) {
                     CMemory.getLong(info + CCollectionInfo.QUOTA_BYTES),
                     CMemory.getInt(info + CCollectionInfo.UNAUDITED) == 0,
                     CollectionSettings.Compression.of(CMemory.getInt(info + CCollectionInfo.COMPRESSION)),
-                    CMemory.getBytes(info + CCollectionInfo.OBJECTS, 1)[0] != 0));
+                    CMemory.getBytes(info + CCollectionInfo.OBJECTS, 1)[0] != 0,
+                    Duration.ofSeconds(CMemory.getLong(info + CCollectionInfo.LOCKED_FOR_S))));
         }
         return Collections.unmodifiableMap(collections);
     }

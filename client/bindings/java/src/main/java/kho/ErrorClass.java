@@ -30,8 +30,8 @@ public enum ErrorClass {
      */
     DENIED,
     /**
-     * A condition such as a full disk, a quota or a legal hold prevents the call. Retry after an
-     * admin has ended it.
+     * A condition such as a full disk, a quota, a legal hold or a lock prevents the call. Retry
+     * after it has ended.
      */
     BLOCKED,
     /**

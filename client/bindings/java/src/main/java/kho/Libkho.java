@@ -77,7 +77,8 @@ final class Libkho {
         static final int COLLECTION = 24, ITEMS = 32, COUNT = 40, CURSOR = 48, SCAN = 64;
         static final int SEPARATOR = 72, FEED_CURSOR = 80, EXPIRY = 88, RETENTION_S = 92;
         static final int KEEP_DELETES_S = 96, QUOTA_BYTES = 104, UNAUDITED = 112;
-        static final int PART = 100, PARTS = 102, COMPRESSION = 116, ACTOR = 120, SIZE = 160;
+        static final int PART = 100, PARTS = 102, COMPRESSION = 116, ACTOR = 120;
+        static final int LOCKED_FOR_S = 128, SIZE = 160;
         static final int FLAG_WITH_VALUES = 1, FLAG_BLOCK = 2, FLAG_PRIVATE = 4, FLAG_KEPT_EXPIRY = 8;
         static final int FLAG_OBJECTS = 256, FLAG_RESOLVE = 512, FLAG_ACCEPT_ABSENT = 1024, FLAG_WAIT = 2048;
         static final int FLAG_DISK_ORDER = 32, FLAG_ORDERED = 64, FLAG_REVERSE = 128;
@@ -102,7 +103,8 @@ final class Libkho {
     static final class CCollectionInfo {
         static final int NAME = 0, REPLICAS = 12, SEPARATOR = 16, RETENTION_S = 20;
         static final int KEEP_DELETES_S = 24, EXPIRY = 28, QUOTA_BYTES = 40, UNAUDITED = 48;
-        static final int COMPRESSION = 32, KIND = 52, STATE = 53, OBJECTS = 54, SIZE = 96;
+        static final int COMPRESSION = 32, KIND = 52, STATE = 53, OBJECTS = 54;
+        static final int LOCKED_FOR_S = 64, SIZE = 96;
         static final int KIND_ORDINARY = 0, STATE_LIVE = 0, STATE_MIRRORED = 3;
     }
 

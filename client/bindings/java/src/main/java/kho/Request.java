@@ -144,6 +144,7 @@ final class Request {
         CMemory.putInt(struct + CRequest.RETENTION_S, (int) settings.retention().getSeconds());
         CMemory.putInt(struct + CRequest.KEEP_DELETES_S, (int) settings.keepDeletes().getSeconds());
         CMemory.putLong(struct + CRequest.QUOTA_BYTES, settings.quotaBytes());
+        CMemory.putLong(struct + CRequest.LOCKED_FOR_S, settings.lockedFor().getSeconds());
         CMemory.putInt(struct + CRequest.UNAUDITED, settings.isAudited() ? 0 : 1);
         CMemory.putInt(struct + CRequest.COMPRESSION, settings.compression().code());
         settings.separator().ifPresent(
