@@ -322,15 +322,15 @@ struct kho_range {
  * records whose keys equal `key` up to the collection's separator. With the separator '/', the key
  * "42" or "42/name" selects "42", "42/name" and "42/address", but not "421/name". Without a
  * separator, the page fails with KHO_ENOGROUPS. Pass the same key for every page. Keep groups below
- * about 10,000 records, because larger ones need more index memory.
+ * about 100,000 records, because larger ones need more index memory.
  *
  * With a `range` (which is copied), the page has the first records of that range in key order: at
  * most `limit`, and at most 4,096. It may have fewer, but is empty only if `done` is set. To
  * continue, set range->after to the page's last key. `from` has no effect on the position. It may
  * be NULL, but passing `next` detects a replaced collection, and makes the pages one call in the
- * audit log. The client receives the keys of the whole group, but the values of only this page, and
- * the audit log says so. The nodes read the whole group for every page, which must fit into the
- * deadline. The page fails with KHO_EDAMAGED if a record that may belong to it is lost.
+ * audit log. The audit log shows a listing of the whole group. The nodes read all of its keys for
+ * the first page, and then keep them sorted for a minute after each page. The page fails with
+ * KHO_EDAMAGED if a record that may belong to it is lost.
  *
  * If `range` is NULL, the order is that of kho_list. All pages together then read little more than
  * the group, and a damaged record that may belong to it is returned as by kho_list.

@@ -77,6 +77,7 @@ struct plan {
     bool rebalancing;        /* nodes join and leave all the time */
     uint8_t replicas_goal;   /* the count to which admins raise the replicas, or 0 */
     bool lists_auditor;      /* the map lists the auditor, so that the nodes keep blocks for it */
+    bool has_archive;        /* the cluster has a locked collection */
     /* Two nodes are weak, so the damage may exceed what replication can survive. */
     bool unsurvivable;
 };
@@ -92,12 +93,15 @@ struct tracked_key {
     uint8_t bytes[32];
     size_t len;
     uint32_t history_key;
-    bool in_events;  /* in the collection "events" (appends), not in "records" */
-    bool in_persons; /* in "persons" instead; the history does not track such a key */
+    bool in_events;   /* in the collection "events" (appends), not in "records" */
+    bool in_persons;  /* in "persons" instead; the history does not track such a key */
+    uint32_t archive; /* the id of the locked collection, if it is in that one instead */
 };
 
 static inline uint32_t tracked_collection(const struct tracked_key *key)
 {
+    if (key->archive != 0)
+        return key->archive;
     return key->in_persons ? CLUSTER_PERSONS : key->in_events ? 2 : 1;
 }
 
@@ -162,6 +166,8 @@ struct injector {
     X(promises_signed, "hostile PREPAREs signed")                                                  \
     X(rewrites_valid, "valid hostile rewrites stored")                                             \
     X(forged_records, "forged writes refused")                                                     \
+    X(locked_calls, "honest calls on locked records")                                              \
+    X(locked_attacks, "hostile writes of locked records refused")                                  \
     X(forged_maps, "forged maps refused")                                                          \
     X(replayed_maps, "maps replayed")                                                              \
     X(unaided, "rounds after which services worked unaided")                                       \
@@ -215,6 +221,7 @@ struct workload {
     struct audit_check *audit;   /* audit_check.h */
     struct auditor *auditor;     /* auditor.h */
     uint64_t auditor_back_ns;    /* when a killed auditor returns */
+    struct archive *archive;     /* archive.h; also NULL if the plan has none */
     /* These are NULL if the plan has no encryption. */
     struct encryption_check *encryption; /* encryption_check.h */
     struct master_keys *master_keys;     /* master_keys.h */

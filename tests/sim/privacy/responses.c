@@ -8,6 +8,7 @@
 #include <internal/proto/attestation.h>
 #include <internal/proto/erasure.h>
 #include <internal/proto/superseded.h>
+#include <internal/proto/voucher.h>
 #include <lz4.h>
 
 #include "tests/sim/check/access_check.h"
@@ -147,18 +148,21 @@ static uint8_t outcomes_of_failure(int32_t status)
     if (status == KHO_EDENIED)
         return BIT(AUDIT_DENIED);
     bool reveals = status == KHO_ESTALE || status == KHO_EPROMISED || status == KHO_EPURGED ||
-                   status == KHO_EHELD || status == KHO_EDAMAGED;
+                   status == KHO_EHELD || status == KHO_ELOCKED || status == KHO_EDAMAGED;
     return reveals ? ANY_OUTCOME & ~BIT(AUDIT_DENIED) : 0;
 }
 
 static void probes_report(const struct exchange *x)
 {
     uint32_t count = x->response_count;
+    const bool is_vouched =
+        x->common.type == WIRE_PREPARE && (x->request_flags & KHO_FRAME_VOUCHED) != 0;
+    const size_t entries_len = is_vouched ? (size_t)count * WIRE_PREPARE_RESPONSE : x->response_len;
     for (uint32_t i = 0; i < count && count == x->request_count; i++) {
         struct wire_probe_request request;
         struct wire_probe_response response;
         wire_probe_request_decode(x->request + i * (x->request_len / count), &request);
-        wire_probe_response_decode(x->response + i * (x->response_len / count), &response);
+        wire_probe_response_decode(x->response + i * (entries_len / count), &response);
         struct access access = key_access(x, request.collection, request.partition, request.hash);
         access.actions = x->common.type == WIRE_PROBE ? ACTION(PROBE) : ACTION(PREPARE);
         access.outcomes = outcomes_of_state(response.state);
@@ -260,9 +264,19 @@ static void write_report(const struct exchange *x, const struct record *record, 
         report(x, index, &access);
 }
 
+/* Returns the size of the vouchers that begin a write. */
+static size_t vouchers_len(const struct exchange *x)
+{
+    struct vouchers vouchers;
+    const int len = (x->request_flags & KHO_FRAME_VOUCHED) != 0
+                        ? vouchers_decode(x->request, (uint32_t)x->request_len, &vouchers)
+                        : 0;
+    return len >= 0 ? (size_t)len : x->request_len;
+}
+
 static void writes_report(const struct exchange *x)
 {
-    size_t at = 0;
+    size_t at = vouchers_len(x);
     for (uint32_t i = 0; i < x->request_count; i++) {
         struct record r;
         at += (x->request_flags & KHO_FRAME_COPY) != 0 ? WIRE_PURGE_GENERATION : 0;
@@ -387,7 +401,8 @@ static void exchange_report(const struct exchange *x)
         writes_report(x);
         break;
     case WIRE_WRITE_BLOCKS:
-        blocks_visit(x, x->request, x->request_len, write_report, NULL);
+        blocks_visit(x, x->request + vouchers_len(x), x->request_len - vouchers_len(x),
+                     write_report, NULL);
         break;
     case WIRE_LIST:
     case WIRE_CHANGES:

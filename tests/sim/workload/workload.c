@@ -4,6 +4,7 @@
 #include "tests/sim/check/access_check.h"
 #include "tests/sim/privacy/documents.h"
 #include "tests/sim/privacy/privacy.h"
+#include "tests/sim/workload/actions/archive.h"
 #include "tests/sim/workload/actions/authority.h"
 #include "tests/sim/workload/actions/calls.h"
 #include "tests/sim/workload/actions/consumers.h"
@@ -222,6 +223,7 @@ static void security_plan(const struct sim *sim, enum run_security security, str
     if (p->at_memory_limit)
         o->memory_max += SHARD_AUDIT_MEMORY;
     o->level = KHO_SECURITY_ENFORCED;
+    p->has_archive = !p->unsurvivable && !p->at_memory_limit && one_in(sim, "archive", 2);
 }
 
 /* Every secured run is audited. Erasures are left out of runs in which they could not complete. */
@@ -278,6 +280,8 @@ static void round_begin(struct workload *w)
     workload_start_calls(w);
     consumers_start(w);
     grants_start_changes(w);
+    if (w->archive != NULL)
+        archive_round_begin(w);
     faults_begin(w);
 }
 
@@ -300,6 +304,8 @@ static void round_run(struct workload *w)
         verdict(w);
     if (!w->sim->failed)
         privacy_round_end(w);
+    if (!w->sim->failed && w->archive != NULL)
+        archive_verdict(w);
     if (!w->sim->failed)
         workload_race_without_faults(w, hostile_disturb_race);
     if (!w->sim->failed)
@@ -358,6 +364,8 @@ void workload_run_limited(struct workload *w, struct sim *sim, const struct limi
         sim_trace(sim, "plan: from %u to %u replicas", options.replicas, w->plan.replicas_goal);
     if (options.has_documents)
         sim_trace(sim, "plan: a large collection of documents");
+    if (w->plan.has_archive)
+        sim_trace(sim, "plan: a locked collection");
     privacy_observe(w, &options);
     w->cluster = cluster_create(sim, &options);
     if (!sim->failed && w->plan.security != RUN_SECURITY_OFF) {
@@ -367,6 +375,8 @@ void workload_run_limited(struct workload *w, struct sim *sim, const struct limi
     }
     if (!sim->failed)
         privacy_create(w);
+    if (!sim->failed && w->plan.has_archive)
+        archive_create(w);
     if (!sim->failed)
         authority_begin(w);
     if (!sim->failed)
@@ -409,6 +419,7 @@ void workload_fini(struct workload *w)
     cluster_destroy(w->cluster);
     consumers_destroy(w);
     privacy_destroy(w);
+    archive_destroy(w->archive);
     hostile_destroy(w->hostile);
     grants_destroy(w->grants);
     access_check_destroy(w->access);

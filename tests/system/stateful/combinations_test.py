@@ -456,6 +456,17 @@ SLIPS = {
 }
 
 
+@pytest.mark.parametrize("name", ("people", "orders"))
+@pytest.mark.slow
+def test_no_step_changes_a_locked_record(clusters, authority, name):
+    play_slips(clusters, authority, parse((
+        "create NAME; back_up; write NAME 1/a; lock NAME; write NAME 1/a refused; erase NAME 1 refused; drop NAME refused;"
+        "rename NAME old refused; restore backups NAME 1 NAME refused; tamper NAME policy refused; tamper NAME restore_keys refused;"
+        "tamper NAME undo refused; back_up; restore backups NAME 2 new; rename new NAME refused; purge new; mirror;"
+        "failover partly; mirror; purge NAME refused; back_up; disaster backups;"
+        "tamper NAME delete refused").replace("NAME", name)))
+
+
 def test_a_whole_restore_leaves_out_the_copy_of_a_namesake(clusters, authority):
     play_slips(clusters, authority, parse(
         LOST + "back_up; failover partly; create people; restore_all backups partly; restore backups old 1 old refused;"

@@ -1,9 +1,10 @@
-"""Four properties of erasures, which must hold in the real clusters after every step:
+"""Five properties of erasures and locks, which must hold in the real clusters after every step:
 
 1. No erased record is readable in any relative.
 2. No other record is lost.
 3. No person who has a hold is erased, and no released hold returns.
 4. An officer can erase every person who has no hold.
+5. No locked record is changed or lost. This one comes before the first and the fourth.
 
 The oracle shares none of kho's rules, so it also finds a fault on which the model and the product agree. It knows only
 what the admin knows: which *people* each collection is about, which erasures have succeeded, and where those have been
@@ -25,6 +26,7 @@ class Seen:
     name: str  # in the cluster's map
     people: str
     records: dict
+    is_locked: bool = False
 
     @property
     def is_hold(self):
@@ -53,6 +55,7 @@ class Oracle:
         self.holds = set()  # each (cluster, id) that is or was a hold
         self.released = defaultdict(set)  # per cluster, the names of the holds that it has released
         self.tried = None  # the state in which the officer has last erased
+        self.locked = set()  # each (cluster, id) that the admin has locked, for longer than any sequence takes
 
     def note_erasure(self, cluster, people, subjects, step):
         held = [key for one in self.seen[cluster].values() if one.is_hold and one.people == people
@@ -82,14 +85,24 @@ class Oracle:
                 (one.is_hold or not ((one.people, key) in self.forged or self.erasures_of(one.people, key, value)))]
         check(not lost, "only erased records are lost, but '%s' (%s) lacks %s" % (one.name, one.people, lost))
 
+    def check_locks(self, cluster, seen):
+        """Checks the fifth property, from which no step is exempt."""
+        for id_, old in self.seen[cluster].items():
+            if (cluster, id_) in self.locked:
+                new = seen.get(id_)
+                check(new and new.is_locked, "'%s' is still in the cluster, and still locked" % old.name)
+                check(old.records.items() <= new.records.items(),
+                      "no locked record changes, but '%s' had %s, and has %s" % (old.name, old.records, new.records))
+
     def check(self, cluster, seen, changes):
         """Checks the first two properties. `seen` has the cluster's collections after a step, and `changes` has the
         subjects that the step is meant to change or delete in each name. The subject "gone" allows a permanent drop."""
+        self.check_locks(cluster, seen)
         for one in seen.values():
             revived = [key for key, value in one.records.items()
                        for erasure in self.erasures_of(one.people, key, value) & self.told[cluster]
                        if (key, value) not in erasure.kept]
-            check(one.is_hold or not revived, "no erased record is readable, but '%s' has %s" % (one.name, revived))
+            check(one.is_hold or one.is_locked or not revived, "no erased record is readable, but '%s' has %s" % (one.name, revived))
 
         for id_, old in self.seen[cluster].items():
             if changes.get(old.name) != "gone":
@@ -110,6 +123,7 @@ class Oracle:
 
         # No erasure begins in a released hold. If nothing else is left of its people, the admin must empty the trash.
         peoples = {one.people for id_, one in self.seen[cluster].items() if (cluster, id_) not in self.holds}
+        peoples -= {one.people for one in seen if one.is_locked}
         if state != self.tried and any(one.records for one in seen):
             cluster.in_clone(lambda clone: check_everybody_can_be_erased(clone, seen, peoples))
             self.tried = state

@@ -13,22 +13,28 @@ import re
 import shutil
 from collections import defaultdict
 from dataclasses import replace
+from datetime import UTC, datetime
 from itertools import product
 
 from cluster import REAL, Cluster, put
 from comparison import last_points
 from harness import check, path, say
 from properties import Oracle, Seen
-from state import ADMIN, FIRST_KEYS, GROUPS, PARTIAL, Collection, covers, has_objects
+from state import ADMIN, FAILED, FIRST_KEYS, GROUPS, PARTIAL, Collection, covers, has_objects
 
 NAMES, MARK = ("people", "cars", "orders", "old", "new"), "3"
 OLD_STEPS = 6  # A random sequence that begins on the last release takes this many steps before the upgrade.
 REFUSALS = 1, 2, 3, 4, 6, 7, 10  # exit codes
 SLIP_KINDS = ("write", "erase", "hold", "release", "export", "load", "create", "create_other", "create_copy", "rename", "forget",
               "drop", "purge", "undrop", "back_up", "copy_directory", "restore", "restore_all", "rehearse", "distrust", "disaster",
-              "mirror", "mirror_one", "failover")
-NEW_KINDS = "create_other", "forget", "rehearse", "mirror_one"  # The last release lacks these, or does not survive them.
+              "mirror", "mirror_one", "failover", "lock", "tamper")
+NEW_KINDS = "create_other", "forget", "rehearse", "mirror_one", "lock"  # The last release lacks these, or does not survive them.
+TAMPERINGS = "delete", "shorten", "retention", "policy", "undo", "restore_keys"
 TRIED = set()  # the sequences after which the officer has erased everybody
+
+
+def now():
+    return datetime.now(UTC).isoformat(timespec="milliseconds")
 
 
 class Slips:
@@ -38,6 +44,8 @@ class Slips:
         self.clusters, self.authority, self.old = clusters, authority, old  # `old` is None after the upgrade.
         self.key, self.oracle, self.now, self.output = ("--key-file", authority.key_file), Oracle(), 0, ""
         self.main, self.spare, self.is_mirrored = self.new_cluster(), None, False
+        self.uses_locks = False
+        self.backed_up_at = now()
         self.steps, self.authors = (), {}  # those taken so far, and the people of each value
         self.owners = defaultdict(dict)  # per cluster and directory, the people that each name has last meant
         self.vacated = defaultdict(set)  # per cluster and directory, the names that a rename has left free
@@ -48,6 +56,7 @@ class Slips:
         self.points = defaultdict(dict)  # per directory, a Seen for each (name, number)
         self.saved = {}  # for each (name, number), its step and the erasures that the directory had by then
         self.files = {}  # a Seen for each exported file
+        self.first_locked = set()  # the (name, people) of each collection that was locked under its first name
 
     def new_cluster(self, label="step-"):
         return Cluster(self.clusters, self.authority, "%s%d-" % (label, self.now), 1, self.old)
@@ -67,9 +76,16 @@ class Slips:
 
     # --- The truth --------------------------------------------------------------------------------
 
+    def locked_trash(self, cluster):
+        if not any((cluster, id_) in self.oracle.locked for name, id_ in cluster.names.items() if name.startswith("kho.")):
+            return []
+        return [entry for entry in cluster.kho("trash", "ls", "--json").json()["trash"] if entry["locked"]]
+
     def read(self, cluster):
         cluster.read_map()
-        cluster.client(ADMIN).collections()  # This gives the client the newest map.
+        infos = cluster.client(ADMIN).collections()  # This gives the client the newest map.
+        locked = {info.name for info in infos if getattr(info, "locked_for", None)}
+        locked |= {entry["entry"] for entry in self.locked_trash(cluster)}
         seen = {}
         for name, id_ in cluster.names.items():
             if not name.startswith("kho.") or name.startswith(("kho.hold.", "kho.trash.")):
@@ -78,7 +94,7 @@ class Slips:
                 if not records and (cluster, id_) in self.oracle.holds:  # A hold lacks MARK, so its release lets it be emptied.
                     peoples = {self.oracle.seen[cluster][id_].people}
                 check(len(peoples) == 1, "'%s' is about one people, but has %s" % (name, records))
-                seen[id_] = Seen(name, peoples.pop(), records)
+                seen[id_] = Seen(name, peoples.pop(), records, name in locked)
         return seen
 
     def check(self):
@@ -118,6 +134,15 @@ class Slips:
         self.check()
         check(name in self.in_use(cluster), "the command has brought '%s'" % name)
         self.oracle.check_has(self.in_use(cluster)[name], source.records)
+
+    def check_lock_arrives(self, cluster, name, source):
+        check(self.in_use(cluster)[name].is_locked or not source.is_locked, "the copy of a locked collection is locked")
+
+    def note_locks(self):
+        """The admin expects the lock of an original to hold in the site that has taken over."""
+        self.check()
+        self.oracle.locked |= {(self.main, id_) for id_, one in self.oracle.seen[self.main].items()
+                               if one.is_locked and one.name == one.people and (one.name, one.people) in self.first_locked}
 
     # --- Commands and their advice ----------------------------------------------------------------
 
@@ -176,8 +201,10 @@ class Slips:
             put(self.main.client(ADMIN), Collection(people, name, {}), key, value, number)
 
     def write(self, name, key):
-        self.store(name, self.in_use()[name].people, [key])
-        return 0
+        one = self.in_use()[name]
+        outcome = self.main.call(ADMIN, lambda client: self.store(name, one.people, [key]))
+        check(outcome == ("ELOCKED" if one.is_locked and key in one.records else "OK"), "only a lock refuses a write: " + outcome)
+        return 0 if outcome == "OK" else FAILED
 
     def erase(self, name, subject):
         code = self.run("erase", name, "--literal", REAL[subject], "--receipt", "receipts", "--accept-absent",
@@ -206,6 +233,31 @@ class Slips:
         if code in (0, PARTIAL):
             source = self.files[file]
             self.check_copy(self.main, name, source if code == 0 else self.never_erased(source, self.now))
+        return code
+
+    # --- Locks ------------------------------------------------------------------------------------
+
+    def lock(self, name):
+        one = self.in_use()[name]
+        code = self.run("collection", "set", name, "--locked-for", "10y", "--yes")
+        if code == 0 and not one.is_locked:
+            self.oracle.locked.add((self.main, self.main.names[name]))
+            self.first_locked |= {(name, name)} if name == one.people and name not in self.renamed else set()
+        return code
+
+    def tamper(self, name, how):
+        """Tries to get round a lock, in a way that no other step has."""
+        if how == "policy":
+            with open(path("unlocked.conf"), "w") as file:
+                file.write(re.sub(r"(?m)^locked-for.*\n", "", self.main.kho("policy", "export").out.decode()))
+        code = self.run(*{"delete": ("del", name, "--literal", REAL[MARK]),
+                          "shorten": ("collection", "set", name, "--locked-for", "1s", "--yes"),
+                          "retention": ("collection", "set", name, "--retention", "1s", "--yes"),
+                          "policy": ("policy", "apply", "unlocked.conf", "--yes"),
+                          "undo": ("undo", "backups", name, "--since", self.backed_up_at, "--until", now(), *self.key, "--yes"),
+                          "restore_keys": ("restore", "backups", name, "--literal", REAL[FIRST_KEYS[0]], *self.key, "--yes")}[how])
+        check(code in REFUSALS or how in ("undo", "restore_keys"), "the lock refuses that")
+        self.changes[self.main][name] = FIRST_KEYS[0] if how == "restore_keys" else ""
         return code
 
     # --- Names ------------------------------------------------------------------------------------
@@ -265,6 +317,7 @@ class Slips:
             self.run("cluster", "unfence", "--yes", cluster=self.spare)
         if code in (0, PARTIAL):
             self.tell(self.main, "backups")
+            self.backed_up_at = now()
             self.saved_holds["backups"], self.saver = self.holds(self.main), self.main
         for name, last in last_points().items():
             for number in map(str, range(1, last + 1)):
@@ -303,9 +356,10 @@ class Slips:
             self.check_holds(test, self.saved_holds["backups"], point.people)
 
             for group in GROUPS:
-                is_held = any(covers(group, key) for one in self.holds(test) for key in one.records)
+                kept = [*self.holds(test), *(one for one in self.in_use(test).values() if one.is_locked)]
+                is_held = any(covers(group, key) for one in kept for key in one.records)
                 erased = self.run("erase", new, "--literal", "--group", REAL[group], "--accept-absent", "--receipt", "trial", cluster=test)
-                check(bool(erased) == is_held, "only a hold prevents an erasure")
+                check(bool(erased) == is_held, "only a hold or a lock prevents an erasure")
             if self.saver is self.main:
                 check(self.run("backup", "create", "backups", *self.key, cluster=test) in REFUSALS, "the directory stays the site's")
         test.destroy()
@@ -353,6 +407,8 @@ class Slips:
         for name, one in self.in_use().items():
             last = max(int(number) for saved, number in self.points[directory] if saved == name)
             self.oracle.check_has(one, self.points[directory][name, str(last)].records)
+            self.check_lock_arrives(self.main, name, self.points[directory][name, str(last)])
+        self.note_locks()
         return code
 
     # --- The other site ---------------------------------------------------------------------------
@@ -375,6 +431,7 @@ class Slips:
             self.oracle.tell(self.spare, self.main, peoples)
             for name, one in copied.items():
                 self.check_copy(self.spare, name, one)
+                self.check_lock_arrives(self.spare, name, one)
                 self.check_holds(self.spare, self.holds(self.main), one.people)
         return code
 
@@ -393,6 +450,7 @@ class Slips:
         if code not in REFUSALS:
             self.main, self.spare, self.is_mirrored = self.spare, self.main, False
         self.run("cluster", "unfence", "--yes")
+        self.note_locks()
         return code
 
     def upgrade(self):
@@ -418,6 +476,7 @@ class Slips:
 
         # kho takes two sites' collections with one name for unrelated once either has been renamed.
         creatable = [name for name in NAMES if name not in live and (name in owners or name not in self.renamed)]
+        locked = {name for name, one in live.items() if one.is_locked}
         is_saved = len(self.points["backups"]) > 0
         kinds = {
             "write": (2, product(live, [*FIRST_KEYS, *erased * 3])),
@@ -448,12 +507,15 @@ class Slips:
             "mirror": (2 if self.is_mirrored else 4, [()] * bool(live)),
             "mirror_one": (1.5, product(live)),
             "failover": (5, [()] * self.is_mirrored),
+            "lock": (8 * self.uses_locks, product(sorted(live.keys() - locked))),
+            "tamper": (6, product(sorted(locked), TAMPERINGS)),
         }
         return {kind: choice for kind, choice in kinds.items() if not (self.old and kind in NEW_KINDS)}
 
     def sequence(self, seed, length):
         """Yields a beginning that gives the slips something to work on, and then `length` random steps."""
         dice = random.Random("slips %d" % seed)
+        self.uses_locks = seed % 4 == 1  # A lock prevents many other steps.
         first = dice.choice(("people", "people", "orders"))
         yield "create", first
         yield from (step for step in (("create", "cars"), ("export", first, "first." + dice.choice(("kho", "csv"))), ("back_up",),

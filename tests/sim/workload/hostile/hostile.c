@@ -81,6 +81,10 @@ static void attack_at_random(struct hostile *h)
         attack_hold(h);
         return;
     }
+    if (h->w->archive != NULL && hostile_one_in(h, 5)) {
+        attack_lock(h);
+        return;
+    }
     if (eraser_pick_key(h->w, &person) && hostile_one_in(h, 4)) {
         attack_with_record(h, person);
         return;

@@ -121,6 +121,8 @@ void attack_with_map(struct hostile *hostile);
 void attack_with_record(struct hostile *hostile, struct tracked_key key);
 /* Tries to change the record of the legal hold on one replica (attack_hold.c). */
 void attack_hold(struct hostile *hostile);
+/* Tries to change a record of the locked collection (attack_lock.c). */
+void attack_lock(struct hostile *hostile);
 void loot_destroy(struct loot *loot);
 
 #endif

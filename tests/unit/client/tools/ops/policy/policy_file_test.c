@@ -26,6 +26,7 @@ _Static_assert(MAP_SECURITY_HEADER == 16, "add a new list of the map to POLICY b
     "compression = zstd\n"                                                                         \
     "expiry = on\n"                                                                                \
     "keep-deletes = 7d\n"                                                                          \
+    "locked-for = 3y\n"                                                                            \
     "objects = on\n"                                                                               \
     "quota = 20G\n"                                                                                \
     "replicas = 2\n"                                                                               \
