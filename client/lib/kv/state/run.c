@@ -99,7 +99,7 @@ void run_leave(struct key_op *put)
 {
     KHO_ASSERT(put->superseded && put->run->puts[put->run_index].key_op == put);
     put->run->puts[put->run_index].key_op = NULL;
-    if (KHO_MUTATION(run_forgets_put_in_doubt))
+    if (KHO_MUTATION(run_forgets_put_in_doubt) && key_op_in_doubt(put))
         run_drop_ended(put->run);
     put->run = NULL;
     put->superseded = false;
