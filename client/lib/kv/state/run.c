@@ -84,6 +84,7 @@ struct key_op *run_form(struct client *client, struct queue *waiters, struct key
     for (uint32_t i = 0; i < count; i++) {
         struct key_op *put = key_op_at(link);
         link = link->next;
+        /* NOLINTNEXTLINE(clang-analyzer-security.ArrayBound): `last` comes before the head. */
         queue_remove(&put->link);
         run->puts[i] = (struct run_put){put, put->call->label};
         put->run = run;
