@@ -770,7 +770,8 @@ def test_list_and_write_narrow_each_other_to_read(main, spare, certs):
 @pytest.mark.slow
 def test_the_whole_policy_survives_a_mirror_and_a_promotion(main, spare, certs):
     options = set(re.findall(r"^  --([a-z-]+)", main.kho("help", "collection", "create").text, re.M))
-    assert options - {"if-missing", "copy-of", "yes"} == set(SETTINGS), "SETTINGS has a value for each setting"
+    # A lock needs three replicas. test_no_step_changes_a_locked_record mirrors one.
+    assert options - {"if-missing", "copy-of", "yes", "locked-for"} == set(SETTINGS), "SETTINGS has a value for each setting"
     arguments = {name: ("--" + name, value) if value else ("--" + name,) for name, value in SETTINGS.items()}
     main.kho("collection", "create", "early", *sum(arguments.values(), ()))
     fixed = arguments.pop("objects") + arguments.pop("replicas") + arguments.pop("separator")
