@@ -322,6 +322,12 @@ def test_a_failback_gives_its_source_the_erasures_that_the_failover_has_lost(sma
             "run 'kho mirror sync' once with an admin's --certs")
     assert set(records(main, "people")) == {"3/name"}, "the refusal delays no erasure"
 
+    say("the advice is the same if the source has a copy that the mirror may not list")
+    spare.kho("collection", "create", "trial", "--copy-of", "people")
+    spare.kho("collection", "drop", "trial", "--yes")
+    refused(spare.kho("mirror", "sync", *as_mirror(spare, main, certs), "--take-over", "--json", expect=6), "EFAILED",
+            "run 'kho mirror sync' once with an admin's --certs")
+
     take_over(spare, main, {"mirror": os.environ["KHO_CERTS"]})
     assert "lost/name" in import_people(spare, "people", "lost/name", "new/name", expect=8).text
     mirror_once(spare, main, certs)

@@ -22,7 +22,6 @@ struct search {
     struct ledger entries;             /* those that only the target has */
     struct ledger shared;              /* those of them that concern the whole family */
     bool objects;                      /* the collection holds objects */
-    bool is_denied;                    /* the mirror has no right to store `shared` */
     uint64_t count;                    /* of the records or objects under `entries` */
     bool has_older;                    /* one of those is older than its entry */
     struct ops_observer lister;        /* gets their keys */
@@ -132,11 +131,9 @@ static int find_in_relatives(const struct track *track, uint32_t source_id, stru
 static int share_entries(const struct track *track, struct search *search)
 {
     const struct side *source = &track->mirror->source;
-    const int rc =
-        ledger_store(&search->shared, source->remote.connection,
-                     ledger_root_of(&source->policy, track->claim.dataset), track->mirror->error);
-    search->is_denied = rc == KHO_EDENIED;
-    return search->is_denied ? 0 : rc;
+    return ledger_store(&search->shared, source->remote.connection,
+                        ledger_root_of(&source->policy, track->claim.dataset),
+                        track->mirror->error);
 }
 
 int unshared_check(struct track *track, const struct kho_collection_info *source)
@@ -160,18 +157,22 @@ int unshared_check(struct track *track, const struct kho_collection_info *source
     int rc = find_entries(track, &search);
     if (rc == 0 && search.entries.count > 0)
         rc = find_records(track, source, &search);
-    if (rc == 0 && search.shared.count > 0)
+    const bool shares = rc == 0 && search.shared.count > 0;
+    if (shares)
         rc = find_in_relatives(track, source->id, &search);
 
     if (options->reinstate && !search.has_older &&
         consent_check(&search.lister, options->listed, NULL) == 0)
         search.count = 0;
-    if (rc == 0 && search.shared.count > 0 && search.count == 0)
+    if (shares && rc == 0 && search.count == 0)
         rc = share_entries(track, &search);
     ledger_fini(&search.known);
     ledger_fini(&search.entries);
     ledger_fini(&search.shared);
-    if (rc != 0)
+
+    /* A service may neither store the entries nor list the trash, so both lead to an admin. */
+    const bool is_denied = shares && rc == KHO_EDENIED;
+    if (rc != 0 && !is_denied)
         return rc;
 
     const double ended_s = copy_now_s();
@@ -180,7 +181,7 @@ int unshared_check(struct track *track, const struct kho_collection_info *source
                           .dataset = source->dataset,
                           .objects = search.objects,
                           .count = search.count,
-                          .is_denied = search.is_denied,
+                          .is_denied = is_denied && search.count == 0,
                           .listed = consent_option(search.has_older ? NULL : &search.lister),
                           .until_s = ended_s + RESULT_S + RESULT_FACTOR * (ended_s - began_s)};
     return 0;
