@@ -1,10 +1,13 @@
 """--erase-again and --reinstate apply only to the keys that a refusal has listed, and not to a conflict that arises after it."""
 
+import pathlib
 import re
+
+import pytest
 
 from copies import promote
 from family_test import BOTH, erase, main, rename  # noqa: F401 (fixtures)
-from harness import say
+from harness import KHO, Program, path, say, wait_for
 from identity_test import back_up, copy_of, fill, mirror, refusal, values
 from restore_test import ca, new  # noqa: F401 (fixtures)
 
@@ -56,3 +59,17 @@ def test_a_rename_and_an_import_ask_again_about_a_later_erasure(main):
 
     assert "p2 is left out" in main.kho(*rows, "--reinstate", *known, stdin=b"id\np1\np2\n", expect=8).text
     assert [bool(value) for value in values(main, "cases")] == [True, False]
+
+
+@pytest.mark.slow
+def test_an_import_does_not_list_a_key_that_was_erased_after_it_was_stored(main):
+    erase(main, "cases")
+    pathlib.Path(path("rows.csv")).write_text("id\np1\nq0\n" + "".join("q%d\n" % number for number in range(1, 50)))
+    rows = "import", "cases", "rows.csv", "--key", "id"
+    importing = Program(KHO, *main.words(*rows, "--rate", "10"))
+    wait_for("q0 is stored", lambda: main.kho("get", "cases", "q0", expect=None).code == 0)
+    erase(main, "cases", "q0")
+    known = listed(importing.wait(expect=8).text)
+
+    assert "q0 is left out" in main.kho(*rows, "--reinstate", *known, expect=8).text
+    assert [main.kho("get", "cases", key, expect=None).code for key in ("p1", "q0")] == [0, 1]

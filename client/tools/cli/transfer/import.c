@@ -226,9 +226,7 @@ static void print_result_json(const struct import_result *result, bool dry_run)
     print_json_result(json, false);
 }
 
-/* `newest` is the version of the latest erasure that the import has known. */
-static void print_result(const struct args *args, const struct import_result *result,
-                         struct kho_version newest)
+static void print_result(const struct args *args, const struct import_result *result)
 {
     bool dry_run = args_flag(args, "plan");
     struct small_text erased;
@@ -240,7 +238,7 @@ static void print_result(const struct args *args, const struct import_result *re
                        "and import those who have registered again from a file of their own, with "
                        "--reinstate --listed %" PRIu64,
                        human_count(result->counts.erased, &erased), plural(result->counts.erased),
-                       newest.counter);
+                       kho_max(result->listed, 1));
     if (args_flag(args, "json")) {
         print_result_json(result, dry_run);
         return;
@@ -399,7 +397,7 @@ static int import_into_cluster(const struct args *args, struct import_options *o
         options->erasable = !insecure || !ledger_view_is_empty(&guard.view);
         code = import_run(connection, options, ret_result, &error) == 0 ? EXIT_OK
                                                                         : report_failure(&error);
-        print_result(args, ret_result, ledger_view_newest(&guard.view));
+        print_result(args, ret_result);
     }
 
     /* The caller's options outlive these local variables. */
@@ -441,7 +439,7 @@ static int import_command(const struct args *args)
     if (code == 0 && options.plan && !target_is_named(args)) {
         report_message("no cluster is given, so only the file is checked");
         code = import_dry_run(&options, &result, &error) == 0 ? EXIT_OK : report_failure(&error);
-        print_result(args, &result, (struct kho_version){});
+        print_result(args, &result);
     } else if (code == 0) {
         code = import_into_cluster(args, &options, &result);
     }

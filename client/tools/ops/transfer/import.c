@@ -1004,6 +1004,8 @@ static int report_and_destroy(struct import *im, struct import_result *ret_resul
                  "--format",
                  s->options.source);
 
+    /* A later erasure may be that of a key which was stored, and so was never listed. */
+    ret_result->listed = im->newest;
     ret_result->counts = im->counts;
     ret_result->layout = layout_of(im);
 

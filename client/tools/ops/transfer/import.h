@@ -66,6 +66,7 @@ struct import_result {
         uint64_t line;
     } keys[IMPORT_PREVIEW_KEYS];
     size_t key_count;
+    uint64_t listed; /* the options' `listed` that would reinstate the keys that were left out */
 };
 
 /* Runs the import until it has finished or SIGINT arrives. A regular file is read twice, and
