@@ -98,7 +98,8 @@ def test_a_later_namesake_in_the_backup_hides_no_collection_and_its_erasures_cou
     back_up(other, "--accept-new")
 
     assert "cases would not be restored" in text(rebuilt.kho("restore", "backup", *KEY, "--plan", expect=8))
-    assert "--same-people" in refusal(rebuilt, "cases", "--point", "2")
+    refused = refusal(rebuilt, "cases", "--point", "2")
+    assert "--same-people" in refused and re.search(r"its name \([12] records? in the backup\)", refused)
     actions = rebuilt.restore("cases", "--point", "2", "--same-people", expect=8)
     assert (sorted(actions.values()), values(rebuilt, "cases")) == (["copy", "erased"], ONLY_SECOND)
 

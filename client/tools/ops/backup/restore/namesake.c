@@ -12,6 +12,7 @@
 struct namesakes {
     struct datasets all; /* the target's come first; the caller frees them */
     uint64_t replaced;   /* the one whose place the collection would take, or 0 */
+    bool is_used;        /* that one may have records or erasures */
 };
 
 static void main_name_cb(struct name_row row, bool in_use, void *ret_hash)
@@ -40,9 +41,13 @@ static struct namesakes namesakes_find(const struct restore_plan *plan,
     struct namesakes found = {};
     struct kho_map map = policy_map(plan->remote.connection);
     if (name != NULL &&
-        kho_map_judge_name(&map, name, dataset, NAME_ARRIVES | NAME_PLANNED) == NAME_NAMESAKE)
+        kho_map_judge_name(&map, name, dataset, NAME_ARRIVES | NAME_PLANNED) == NAME_NAMESAKE) {
         found.replaced = kho_map_name(&map, name).row.dataset;
-    dataset_note(&found.all, found.replaced);
+        const struct collection_size size =
+            names_measure_family(plan->remote.connection, found.replaced);
+        found.is_used = size.records > 0 || size.partial;
+        dataset_note(&found.all, found.replaced);
+    }
 
     uint64_t hash = 0;
     if (kho_map_decode(saved->bytes, saved->len, &map) == 0)
@@ -64,21 +69,9 @@ static struct namesakes namesakes_find(const struct restore_plan *plan,
     return found;
 }
 
-/* Returns true unless the collection would replace a namesake that may have records or erasures. */
-static bool replaces_nothing(const struct restore_plan *plan, const struct namesakes *found)
+static bool needs_decision(const struct namesakes *found)
 {
-    if (found->replaced == 0)
-        return true;
-
-    const struct collection_size size =
-        names_measure_family(plan->remote.connection, found->replaced);
-    return size.records == 0 && !size.partial;
-}
-
-static bool needs_decision(const struct restore_plan *plan, const struct namesakes *found)
-{
-    const size_t replaced_count = found->replaced != 0;
-    return found->all.count > replaced_count || !replaces_nothing(plan, found);
+    return found->is_used || found->all.count > (found->replaced != 0 ? 1 : 0);
 }
 
 bool namesake_blocks(const struct restore_plan *plan, const struct policy_source *saved,
@@ -87,7 +80,7 @@ bool namesake_blocks(const struct restore_plan *plan, const struct policy_source
     const char *name = listed->kind == KHO_COLLECTION_ORDINARY ? listed->name : NULL;
     const struct namesakes found = namesakes_find(plan, saved, name, listed->dataset);
     free(found.all.ids);
-    return needs_decision(plan, &found);
+    return needs_decision(&found);
 }
 
 int namesake_settle(struct restore_plan *plan, uint64_t dataset, struct ops_error *error)
@@ -100,20 +93,27 @@ int namesake_settle(struct restore_plan *plan, uint64_t dataset, struct ops_erro
         namesakes_find(plan, &plan->inventory.sources[source], name, dataset);
 
     plan->namesakes = found.all;
-    if (options->unrelated && replaces_nothing(plan, &found))
+    if (options->unrelated && !found.is_used)
         plan->namesakes.count = 0;
-    if (options->same_people || plan->namesakes.count == 0 || !needs_decision(plan, &found))
+    if (options->same_people || plan->namesakes.count == 0 || !needs_decision(&found))
         return 0;
 
-    const uint64_t own = names_measure_family(plan->remote.connection, found.all.ids[0]).records;
+    /* A namesake that this cluster lacks is not empty if the backup has its records. */
+    const uint64_t other = found.is_used ? found.replaced : found.all.ids[found.all.count - 1];
+    const struct catalog_entry *last = inventory_latest(&plan->inventory, other);
+    struct point_chain its = {.records =
+                                  names_measure_family(plan->remote.connection, other).records};
+    const bool is_saved = its.records == 0 && last != NULL &&
+                          catalog_chain(&plan->inventory.catalog, last, &its, error) == 0;
     struct small_text ours, theirs;
     ops_fail(error, OPS_EUSAGE,
              "nothing was restored, because point %u of %s (%s record%s) is unrelated to another "
-             "collection that has had its %sname (%s record%s in this cluster); both counts "
-             "include deletions",
+             "collection that has had its %sname (%s record%s in %s); both counts include "
+             "deletions",
              chain->point.number, chain->point.collection, human_count(chain->records, &ours),
              plural(chain->records), family_is_root(chain->point.dataset) ? "" : "original's ",
-             human_count(own, &theirs), plural(own));
+             human_count(its.records, &theirs), plural(its.records),
+             is_saved ? "the backup" : "this cluster");
     ops_detail(error, "if both are about the same people, add --same-people, so that they share "
                       "their erasures");
     if (found.replaced == 0)
