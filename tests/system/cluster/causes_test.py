@@ -65,6 +65,17 @@ def test_a_collection_in_use_keeps_the_records_that_survive(clusters, stranded):
     assert 0 < len(stranded.kho("ls", "scratch").out.splitlines()) < 100
 
 
+@pytest.mark.slow
+def test_a_hold_that_blocks_a_replacement_does_not_show_its_case(clusters, stranded):
+    stranded.kho("hold", "add", "bribery.17", "scratch")
+    stranded.kho("collection", "drop", "scratch", "--yes")
+    stranded.members[2].kill()
+    stranded.kho("node", "replace", "c", "d", clusters.member("d").start().address, expect=3, within=120)
+    problem = finding(stranded, "collection_stranded")
+    assert "the collection of a legal hold has only 1 replica" in problem["message"]
+    assert "bribery" not in str((problem, snapshot(stranded)["next"]))
+
+
 def test_a_plan_warns_if_a_drain_puts_replicas_into_one_zone(clusters):
     cluster = clusters.of([clusters.member(name) for name in "abcd"], zones="xxyz", partitions=16)
     for node, codes in ("b", []), ("d", ["zones_shared"]):
