@@ -268,8 +268,16 @@ static void record_write_result(struct ticket *ticket, struct ticket_item *item,
         item->tracked = track_key(w, r->key, r->key_len, item->history_key, true);
     if (outcome == HISTORY_OK && item->tracked == SIZE_MAX)
         sim_fail(w->sim, "an append was acknowledged without a key");
-    if (outcome == HISTORY_OK)
-        versions_check(w, &w->history.ops[item->op], version_of(r));
+
+    /* A delete that a full index has left without a tombstone claims that the key was absent (R4),
+     * so it is checked as a read. */
+    struct history_op *op = &w->history.ops[item->op];
+    if (outcome == HISTORY_OK && ticket->verb == CLIENT_DEL && op->condition == KHO_ALWAYS &&
+        w->plan.at_memory_limit && version_is_zero(version_of(r)))
+        op->kind = HISTORY_READ;
+    else if (outcome == HISTORY_OK)
+        versions_check(w, op, version_of(r));
+
     w->ops_ok += outcome == HISTORY_OK;
     w->ops_failed += outcome == HISTORY_NO_EFFECT;
     w->checked.refused_full += r->status == KHO_EFULL;
