@@ -1,11 +1,12 @@
 """A period in which another site may have served a collection is a gap in a search, unless that site's archive is
 searched too."""
 
+import re
 import signal
 
 import pytest
 
-from harness import KHO, moment, pause, run, say
+from harness import KHO, moment, pause, run, say, wait_for
 from identity_test import back_up, fill, mirror
 from restore_test import KEY, ca, new  # noqa: F401 (fixtures)
 
@@ -198,6 +199,50 @@ def test_a_fence_that_was_called_off_is_a_gap_only_if_a_copy_could_serve(main, n
     assert answer("main", expect=8) == (["other_site"], ["before"])
     assert answer("main", "--until", mirrored, expect=0) == ([], ["before"])
     assert answer("main", "--archive", "spare", expect=0) == ([], ["before"])
+
+
+def test_a_lifted_fence_is_a_gap_if_a_backup_could_serve(main, new):
+    back_up(main)
+    before = moment()
+    main.kho("cluster", "fence", "--yes")
+    successor = new()
+    successor.restore()
+    read(successor, "meanwhile")
+    main.kho("cluster", "unfence", "--yes")
+    after = moment()
+    collect(main, "main")
+    collect(successor, "successor")
+    assert answer("main", expect=8) == (["other_site"], ["before"])
+    assert answer("main", "--until", before, expect=0) == ([], ["before"])
+    assert answer("main", "--archive", "successor", "--until", after, expect=0) == ([], ["before", "meanwhile"])
+
+
+def test_a_service_cannot_shorten_a_gap(main):
+    before = moment()
+    main.kho("stat", "people", "kho.promoted", "--actor", str(2 ** 50), who="service/tax", expect=1)
+    main.kho("cluster", "fence", "--yes")
+    collect(main, "main")
+    assert answer("main", "--until", before, expect=8) == (["other_site"], ["before"])
+
+
+@pytest.mark.slow
+def test_a_restore_says_so_if_it_cannot_log_its_source(clusters):
+    source, target = (clusters.of([clusters.member(name) for name in names]) for names in ("abc", "xyz"))
+    source.kho("collection", "create", "people", "--replicas", "1")
+    source.kho("backup", "create", "backup", "people", "--unencrypted")
+    target.members[2].kill()
+
+    say("each new collection places the two keys again, until one is on the node that is down")
+    for _ in range(20):
+        result = target.kho("restore", "backup", "people", "--yes", "--deadline", "2s", expect=None)
+        if result.code != 0:
+            break
+        target.kho("collection", "drop", "people", "--permanent", "--yes", expect=8)
+    advice = re.search(r"'kho (stat people kho.source.\w+ kho.restored)'", " ".join(result.text.split()))
+    assert result.code == 8 and advice, result
+
+    target.members[2].start()
+    wait_for("both keys are looked up", lambda: target.kho(*advice[1].split(), expect=None).code == 1)
 
 
 def test_a_restore_shows_a_site_that_has_served_beside_this_one(main, new):

@@ -2,6 +2,8 @@
  * command that puts them back.
  *
  * Each collection is one change of the map, so an interrupted command is simply run again. */
+#include <internal/base/clock.h>
+
 #include "client/tools/cli/common/commands.h"
 #include "client/tools/cli/common/connect.h"
 #include "client/tools/cli/common/input.h"
@@ -34,8 +36,16 @@ static void log_fences(const struct args *args, const struct connection *connect
         if (!is_selected(args, one) || one->unaudited || (undo && !one->fenced))
             continue;
 
+        /* Without a mirror, another site may still have served from a backup during the fence. */
+        struct run_record backup = {};
         rc = remote_read_mirrored_ms(&remote, one->name, &since_ms);
-        if (rc == 0)
+        if (rc == 0 && undo && since_ms == 0)
+            rc = remote_read_report(&remote, HEALTH_PREFIX_BACKUP, one->name, &backup);
+        if (backup.started_at_ms != 0)
+            since_ms = wall_clock_ms();
+
+        /* Only at its end can a fence be known to have had no copy. */
+        if (rc == 0 && (undo || since_ms != 0))
             rc = remote_log_absence(&remote, one->name, FENCED_KEY, since_ms);
     }
     remote_fini(&remote);
@@ -68,7 +78,6 @@ static int fence_all(const struct args *args, struct connection *connection,
                  connection->target.seeds, undo ? ", even if another site has taken over" : ""))
         return EXIT_USAGE;
 
-    /* A mirror may have begun during the fence. */
     if (undo)
         log_fences(args, connection, policy);
 

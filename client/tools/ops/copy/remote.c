@@ -10,6 +10,7 @@
 #include <internal/base/clock.h>
 #include <internal/base/hash.h>
 
+#include "client/tools/ops/base/escape.h"
 #include "client/tools/ops/base/memory.h"
 #include "client/tools/ops/cluster/lanes.h"
 #include "client/tools/ops/cluster/reserved.h"
@@ -315,7 +316,7 @@ int remote_resume_report(struct remote *remote, const char *prefix, const char *
 }
 
 void remote_log_source(struct remote *remote, const char *collection, const uint8_t cluster[16],
-                       bool is_restored)
+                       bool is_restored, const struct ops_observer *observer)
 {
     char key[HEALTH_KEY_SIZE];
     const struct kho_item items[] = {
@@ -329,7 +330,17 @@ void remote_log_source(struct remote *remote, const char *collection, const uint
     if (memcmp(cluster, remote->cluster, sizeof remote->cluster) == 0)
         return;
 
-    (void)remote_call(remote, get, &got);
+    /* The call returns the first key's status, which can hide a failure of the second. */
+    int rc = remote_call(remote, get, &got);
+    if (is_restored && (rc == 0 || rc == KHO_ENOTFOUND))
+        rc = got.records[1].status;
+    if (rc != 0 && rc != KHO_ENOTFOUND)
+        ops_incomplete(observer,
+                       "warning: the audit log may not show that %s has come from another cluster: "
+                       "%s; audit searches need that, so repeat 'kho stat %s%s %s%s' until it "
+                       "says that no key exists",
+                       collection, remote_strerror(remote, rc), shell_dashes(collection),
+                       collection, key, is_restored ? " " RESTORED_KEY : "");
     kho_completions_release(&got, 1);
 }
 

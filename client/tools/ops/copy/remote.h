@@ -8,6 +8,7 @@
 
 #include <kho/queue.h>
 
+#include "client/tools/ops/base/observer.h"
 #include "client/tools/ops/cluster/connection.h"
 #include "client/tools/ops/copy/collection_name.h"
 #include "client/tools/ops/health/job_record.h"
@@ -84,11 +85,12 @@ int remote_read_report(struct remote *remote, const char *prefix, const char *na
 int remote_resume_report(struct remote *remote, const char *prefix, const char *name,
                          struct run_record *record);
 /* Tries to leave an entry in the audit log which shows that a collection has come from another
- * cluster (audit/archive/sites.h). It writes no record. */
+ * cluster (audit/archive/sites.h). It writes no record. A failure leaves the caller's operation
+ * incomplete. */
 void remote_log_source(struct remote *remote, const char *collection, const uint8_t cluster[16],
-                       bool is_restored);
-/* Tries to leave an entry with FENCED_KEY or PROMOTED_KEY there. No mirror's copy of the collection
- * has served before `since_ms`, which is 0 if it has no mirror. */
+                       bool is_restored, const struct ops_observer *observer);
+/* Tries to leave an entry with FENCED_KEY or PROMOTED_KEY there. No copy of the collection has
+ * served before `since_ms`, which is 0 if it has none. */
 int remote_log_absence(struct remote *remote, const char *collection, const char *key,
                        uint64_t since_ms);
 /* Finds the time up to which all mirrors of a collection have reported that their copies follow it.

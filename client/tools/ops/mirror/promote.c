@@ -649,7 +649,8 @@ int promotion_commit(struct promotion *promotion, struct ops_error *error)
 
     for (size_t i = 0; rc == 0 && i < promotion->copy_count; i++) {
         struct promotion_copy *copy = &promotion->copies[i];
-        remote_log_source(remote, copy->name, copy->claim.state.source, false);
+        remote_log_source(remote, copy->name, copy->claim.state.source, false,
+                          promotion->options->observer);
         if (copy->source_is_lost)
             remote_declare_lost(remote, copy->claim.state.source);
         clean_up(promotion, copy);

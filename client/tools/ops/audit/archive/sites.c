@@ -142,6 +142,14 @@ static bool shows_lookup(const struct search *search, const struct turn *turn, u
     return is_shown;
 }
 
+/* Returns true if a restore has brought the turn's collection from another cluster. If the restore
+ * could not log that, an admin may have done so later. */
+static bool is_restored(const struct search *search, const struct turn *turn)
+{
+    return shows_lookup(search, turn, turn->collection, RESTORED_KEY,
+                        (struct period){events_period(turn).from_ms, UINT64_MAX});
+}
+
 /* What the events between two turns show. */
 struct shown {
     struct period away; /* a bound that they do not show is UINT64_MAX or 0 respectively */
@@ -183,7 +191,7 @@ struct absence {
     /* What the look-ups of FENCED_KEY and PROMOTED_KEY say. */
     bool is_noted;     /* there is one */
     bool was_promoted; /* a mirror has found its copy promoted */
-    uint64_t since_ms; /* no mirror's copy has served before this time; 0 without a mirror */
+    uint64_t since_ms; /* no copy has served before this time; 0 if that is unknown */
 };
 
 struct absences {
@@ -247,9 +255,7 @@ static void absences_add(struct absences *absences, const struct search *search,
             /* Otherwise a fence was merely lifted. */
             if (turn->collection != served || last->left_ms == 0)
                 last->arrival = turn;
-        } else if (!turn->is_away && is_relevant &&
-                   shows_lookup(search, turn, turn->collection, RESTORED_KEY,
-                                events_period(turn))) {
+        } else if (!turn->is_away && is_relevant && is_restored(search, turn)) {
             /* The backup is that of a site which has had the data set beside this one. */
             *ARRAY_PUSH(absences->items, absences->count) =
                 (struct absence){.period = {turn->at_ms, turn->at_ms},
@@ -337,7 +343,7 @@ static struct absence *absence_at_or_after(const struct absences *absences,
 
 /* Applies the look-ups of PROMOTED_KEY, or else those of FENCED_KEY. A promotion that no absence
  * follows lasts until the end of the archive. A mirror may run as a service, so anybody can report
- * one. */
+ * one. A service's report must therefore never shorten a gap. */
 static void notes_apply(struct absences *absences, const struct search *search,
                         const struct turn *first, bool of_promotions)
 {
@@ -355,6 +361,7 @@ static void notes_apply(struct absences *absences, const struct search *search,
             const uint64_t end_ms = kho_max(sites_collected_ms(&search->head), note->time_ms);
             absence = ARRAY_PUSH(absences->items, absences->count);
             *absence = absence_of(first, (struct period){kho_min(since_ms, note->time_ms), end_ms});
+            absence->since_ms = since_ms;
         }
         if (absence == nullptr ||
             (!of_promotions && absence->period.from_ms > note->time_ms + SLACK_MS))
@@ -362,7 +369,8 @@ static void notes_apply(struct absences *absences, const struct search *search,
 
         absence->is_noted |= is_of_admin(note);
         absence->was_promoted |= of_promotions;
-        if (since_ms != 0 && (absence->since_ms == 0 || since_ms < absence->since_ms))
+        const bool is_first_date = absence->since_ms == 0 && is_of_admin(note);
+        if (since_ms != 0 && (is_first_date || since_ms < absence->since_ms))
             absence->since_ms = since_ms;
     }
     search_fini(&found);
@@ -373,16 +381,14 @@ static void notes_apply(struct absences *absences, const struct search *search,
 static uint64_t takeover_ms(const struct search *search, const struct absence *absence,
                             uint64_t served_ms)
 {
-    const struct turn *arrival = absence->arrival;
-    if (arrival != nullptr &&
-        shows_lookup(search, arrival, arrival->collection, RESTORED_KEY, events_period(arrival)))
+    if (absence->arrival != nullptr && is_restored(search, absence->arrival))
         return served_ms;
     if (absence->since_ms != 0)
         return kho_max(absence->since_ms, served_ms);
     return is_called_off(absence) ? absence->left_ms : served_ms;
 }
 
-/* Returns true for a fence that was called off, and during which no mirror could be promoted. */
+/* Returns true for a fence that was called off, and during which no copy could take over. */
 static bool is_harmless(const struct absence *absence)
 {
     return is_called_off(absence) && absence->is_noted && absence->since_ms == 0;

@@ -12,7 +12,8 @@
  * A site logs nothing when a mirror of it is promoted, but learns of that later. The mirror looks
  * up PROMOTED_KEY once it finds the promoted copy. The commands that set and lift a fence look up
  * FENCED_KEY. The actor of both is the time up to which the copies were known to follow, or 0 if
- * there is no mirror. A site that serves beside this one, and never meets it, leaves no trace. */
+ * there is none. If a fence is lifted, a backup counts as such a copy too. A site that serves
+ * beside this one, and never meets it, leaves no trace. */
 #ifndef KHO_CLIENT_TOOLS_OPS_AUDIT_ARCHIVE_SITES_H
 #define KHO_CLIENT_TOOLS_OPS_AUDIT_ARCHIVE_SITES_H
 

@@ -303,7 +303,8 @@ static void log_source(struct restore_plan *plan, const struct restore_item *ite
     const struct catalog_entry *latest = inventory_latest(&plan->inventory, item->settings.dataset);
     if (latest != NULL && restore_creates(item) && item->settings.kind == KHO_COLLECTION_ORDINARY)
         remote_log_source(&plan->remote, item->name,
-                          inventory_point(&plan->inventory, latest)->header.cluster, true);
+                          inventory_point(&plan->inventory, latest)->header.cluster, true,
+                          plan->options->observer);
 }
 
 /* The switch stands even if this fails, so the restore goes on, and is only incomplete. */
