@@ -29,7 +29,7 @@ endif()
 add_library(kho_test_driver STATIC $<TARGET_OBJECTS:kho_driver> $<TARGET_OBJECTS:kho_admin_api>)
 target_link_libraries(kho_test_driver PUBLIC kho_admin_core kho_security PkgConfig::UV
   PkgConfig::JANSSON Threads::Threads)
-foreach(name certs net resolver etcd_json named_options map_view preview_memory relay_channel)
+foreach(name certs net resolver shared_loop etcd_json named_options map_view preview_memory relay_channel)
   target_link_libraries(unit_${name}_test PRIVATE kho_test_driver)
 endforeach()
 foreach(name io_engine disk datadir capacity tls_handshake wait_policy)
@@ -58,7 +58,8 @@ foreach(name completion_queue queue_backpressure queue_caller queue_fallback)
 endforeach()
 target_link_libraries(unit_api_test PRIVATE kho_admin PkgConfig::UV Threads::Threads)
 set_property(TEST unit.api_test unit.completion_queue_test unit.queue_backpressure_test
-  unit.queue_caller_test unit.io_engine_test unit.lanes_test unit.resolver_test unit.tls_handshake_test
+  unit.queue_caller_test unit.io_engine_test unit.lanes_test unit.resolver_test unit.shared_loop_test
+  unit.tls_handshake_test
   APPEND PROPERTY LABELS threads)
 # These tests have deadlines on the real clock, so the quick tier leaves them out.
 set_property(TEST unit.api_test unit.completion_queue_test unit.queue_backpressure_test

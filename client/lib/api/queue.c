@@ -80,7 +80,7 @@ static void unlock(struct kho_queue *q)
     q->ready_written |= ready;
     q->ready_unread += ready;
     if (wake)
-        shared_loop_end_polling(&q->loop);
+        shared_loop_watch(&q->loop);
     pthread_mutex_unlock(&q->lock);
     if (q->hosted)
         return;
@@ -132,14 +132,23 @@ static bool loop_take(struct kho_queue *q, enum loop_watcher watcher, int *ret_c
     return false;
 }
 
-/* The client may have begun to close, so after a shutdown no other caller may get the loop. */
-static void loop_leave(struct kho_queue *q, int cancel_state)
+static enum loop_watcher loop_next_watcher(const struct kho_queue *q, bool is_idle)
 {
-    bool polls = q->caller_part == CALLER_POLLS && !q->wake_written;
+    if (q->wake_written)
+        return WATCHER_OWNER;
+    if (q->caller_part == CALLER_POLLS)
+        return WATCHER_PROGRAM;
+    return is_idle && q->running_count == 0 ? WATCHER_NONE : WATCHER_OWNER;
+}
+
+/* `is_idle` says that the caller has polled, and that the client had no work left afterwards. The
+ * client may have begun to close, so after a shutdown no other caller may get the loop. */
+static void loop_leave(struct kho_queue *q, bool is_idle, int cancel_state)
+{
     if (q->shutting_down)
         shared_loop_return(&q->loop);
     else
-        shared_loop_leave(&q->loop, polls ? WATCHER_PROGRAM : WATCHER_OWNER);
+        shared_loop_leave(&q->loop, loop_next_watcher(q, is_idle));
     pthread_setcancelstate(cancel_state, NULL);
 }
 
@@ -162,13 +171,15 @@ static void loop_run_until(struct kho_queue *q, const struct ticket *ticket, uin
     if (!loop_send(q, WATCHER_NONE, &cancel_state))
         return;
 
+    bool is_idle = false;
     while (!ticket_is_announced(ticket) && !q->shutting_down &&
            (until_ns == UINT64_MAX || os_now().mono_ns < until_ns)) {
         unlock(q);
         queue_thread_poll(q, until_ns);
+        is_idle = queue_thread_is_idle(q);
         lock(q);
     }
-    loop_leave(q, cancel_state);
+    loop_leave(q, is_idle, cancel_state);
 }
 
 /* Handles the responses that the program has polled for, without blocking. */
@@ -176,7 +187,7 @@ static void loop_receive(struct kho_queue *q)
 {
     int cancel_state;
     if (!loop_take(q, WATCHER_PROGRAM, &cancel_state)) {
-        shared_loop_end_polling(&q->loop);
+        shared_loop_watch(&q->loop);
         return;
     }
 
@@ -185,7 +196,7 @@ static void loop_receive(struct kho_queue *q)
     queue_thread_poll(q, 0);
     lock(q);
     q->is_receiving = false;
-    loop_leave(q, cancel_state);
+    loop_leave(q, false, cancel_state);
 }
 
 uv_run_mode queue_lend_loop(struct kho_queue *q)
@@ -598,7 +609,7 @@ static void submit_send(struct kho_queue *q)
 
     enum loop_watcher watcher = q->caller_part == CALLER_POLLS ? WATCHER_PROGRAM : WATCHER_NONE;
     if (loop_send(q, watcher, &cancel_state))
-        loop_leave(q, cancel_state);
+        loop_leave(q, false, cancel_state);
     else
         q->wake_wanted = true;
 }

@@ -172,6 +172,8 @@ void queue_thread_work(struct kho_queue *q);
 void queue_thread_send(struct kho_queue *q);
 /* In such a caller: runs one iteration of the loop, which blocks at most until `until_ns`. */
 void queue_thread_poll(struct kho_queue *q, uint64_t until_ns);
+/* In such a caller: returns true if the client has nothing to send, and awaits no response. */
+bool queue_thread_is_idle(const struct kho_queue *q);
 /* In the client's thread: closes the scans and feeds with the numbers `first` to `first + more`. */
 void queue_thread_close_scans(struct kho_queue *q, uint64_t first, uint64_t more);
 /* Waits for the thread, which ends once the queue has been shut down and the client has closed. */

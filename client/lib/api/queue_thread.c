@@ -18,6 +18,7 @@
 #include "client/lib/api/async.h"
 #include "client/lib/api/queue_internal.h"
 #include "client/lib/api/queue_parts.h"
+#include "client/lib/base/context.h"
 #include "client/lib/control/verify.h"
 #include "client/lib/rpc/cause.h"
 
@@ -765,6 +766,15 @@ void queue_thread_send(struct kho_queue *q)
     net_flush(&q->thread.client->net);
 }
 
+/* Runs one iteration of the loop. Nobody may run the next one until libuv shows that it has work.
+ */
+static void thread_iterate(struct queue_thread *thread, uv_run_mode mode)
+{
+    uv_run(&thread->loop, mode);
+    if (!thread->closing)
+        net_expose_step(&thread->client->net);
+}
+
 /* Before version 1.45, libuv runs the timers first, and its poll would still block. */
 static void on_wait_timer(uv_timer_t *timer)
 {
@@ -781,9 +791,18 @@ void queue_thread_poll(struct kho_queue *q, uint64_t until_ns)
         uv_timer_start(&thread->wait_timer, on_wait_timer, until_ms - kho_min(until_ms, now_ms), 0);
     }
 
-    uv_run(&thread->loop, until_ns != 0 ? UV_RUN_ONCE : UV_RUN_NOWAIT);
+    thread_iterate(thread, until_ns != 0 ? UV_RUN_ONCE : UV_RUN_NOWAIT);
     if (has_timeout)
         uv_timer_stop(&thread->wait_timer);
+}
+
+bool queue_thread_is_idle(const struct kho_queue *q)
+{
+    if (q->thread.closing)
+        return false;
+    const struct client *core = q->thread.client->core;
+    return queue_empty(&core->calls) && queue_empty(&core->retained) &&
+           queue_empty(&core->activity.active);
 }
 
 static void on_pause_timer(uv_timer_t *timer)
@@ -818,7 +837,7 @@ static void thread_run_until_closed(struct kho_queue *q)
 {
     uv_run_mode mode = queue_lend_loop(q);
     while (uv_loop_alive(&q->thread.loop)) {
-        uv_run(&q->thread.loop, mode);
+        thread_iterate(&q->thread, mode);
         mode = queue_lend_loop(q);
     }
 }

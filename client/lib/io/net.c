@@ -830,11 +830,16 @@ static bool net_step(struct net *net, bool after_poll)
     return true;
 }
 
+void net_expose_step(struct net *net)
+{
+    if (net->step_due && !net->closing)
+        uv_idle_start(&net->idle, on_idle);
+}
+
 void net_flush(struct net *net)
 {
     net_step(net, false);
-    if (net->step_due && !net->closing)
-        uv_idle_start(&net->idle, on_idle);
+    net_expose_step(net);
 }
 
 /* --- Starting and closing --------------------------------------------------------------------- */

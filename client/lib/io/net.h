@@ -73,6 +73,9 @@ static inline void net_request_step(struct net *net)
 {
     net->step_due = true;
 }
+/* Between two iterations of the loop: makes uv_backend_timeout() return 0 if a step is requested.
+ * Timers run last in an iteration, so libuv knows nothing of a step that one has requested. */
+void net_expose_step(struct net *net);
 /* Runs a requested step now, between two iterations of the loop. The next iteration can then wait
  * for the responses at once. */
 void net_flush(struct net *net);

@@ -20,6 +20,8 @@
 enum {
     /* How long the owner relies on the program's event loop, which may be busy or blocked. */
     POLLING_MS = 10,
+    /* How long input that nobody expects, such as a new map, may wait for the next caller. */
+    UNWATCHED_MS = 20,
     /* The deepest path compresses a block of values, and needs about 70 KiB. */
     STACK_MIN = 128 << 10,
     /* Since 1.44.2, uv_backend_timeout() is 0 while a descriptor awaits its registration. */
@@ -110,9 +112,9 @@ static void alarm_set(struct shared_loop *shared, int wait_ms)
     uint64_t now_ms = uv_now(shared->loop);
     uint64_t due_ms = wait_ms >= 0 ? now_ms + (uint64_t)wait_ms : UINT64_MAX;
 
-    /* An early alarm only costs an iteration of the loop, so it stays until it is about to expire.
-     * Most calls then need no system call here. */
-    bool is_imminent = shared->alarm_ms <= now_ms + 1;
+    /* An early alarm only costs an iteration of the loop, so it stays until it could expire during
+     * the next call. Most calls then need no system call here. */
+    bool is_imminent = shared->alarm_ms <= now_ms + 1 + kho_min(due_ms - now_ms, UNWATCHED_MS) / 2;
     if (due_ms == shared->alarm_ms || (due_ms > shared->alarm_ms && !is_imminent))
         return;
 
@@ -176,6 +178,9 @@ void shared_loop_stand_by(struct shared_loop *shared)
             shared->runner = RUNNER_OWNER;
     if (shared->watcher == WATCHER_PROGRAM)
         watcher_set(shared, WATCHER_NONE);
+
+    /* Since version 1.45, libuv computes the next poll's timeout without reading the clock. */
+    uv_update_time(shared->loop);
 }
 
 void shared_loop_return(struct shared_loop *shared)
@@ -208,10 +213,20 @@ bool shared_loop_take(struct shared_loop *shared, enum loop_watcher watcher)
 
 void shared_loop_leave(struct shared_loop *shared, enum loop_watcher watcher)
 {
-    KHO_ASSERT(shared->runner == RUNNER_CALLER && watcher != WATCHER_NONE);
+    KHO_ASSERT(shared->runner == RUNNER_CALLER);
+
+    /* If calls are rare, the alarm would wake the owner after each one. */
+    if (watcher == WATCHER_NONE) {
+        uint64_t now_ms = uv_now(shared->loop);
+        if (now_ms - shared->idle_ms > UNWATCHED_MS / 2)
+            watcher = WATCHER_OWNER;
+        shared->idle_ms = now_ms;
+    }
+
     int wait_ms = uv_backend_timeout(shared->loop);
-    if (watcher == WATCHER_PROGRAM && (wait_ms < 0 || wait_ms > POLLING_MS))
-        wait_ms = POLLING_MS;
+    int limit_ms = watcher == WATCHER_PROGRAM ? POLLING_MS : UNWATCHED_MS;
+    if (watcher != WATCHER_OWNER && (wait_ms < 0 || wait_ms > limit_ms))
+        wait_ms = limit_ms;
 
     alarm_set(shared, wait_ms);
     watcher_set(shared, watcher);
@@ -223,8 +238,8 @@ bool shared_loop_is_polled(const struct shared_loop *shared)
     return shared->runner == RUNNER_FREE && shared->watcher == WATCHER_PROGRAM;
 }
 
-void shared_loop_end_polling(struct shared_loop *shared)
+void shared_loop_watch(struct shared_loop *shared)
 {
-    if (shared_loop_is_polled(shared))
+    if (shared->runner == RUNNER_FREE)
         watcher_set(shared, WATCHER_OWNER);
 }

@@ -10,7 +10,9 @@
  *       +------- the loop has work -----------+ +----leave----+
  *
  * A caller may also leave the descriptors to the program's own event loop, which then polls
- * `program_fd`. The owner still takes the loop back after 10 ms without a caller.
+ * `program_fd`. The owner still takes the loop back after 10 ms without a caller. A caller that
+ * expects no input may leave them to nobody, which saves it two system calls. The owner then takes
+ * the loop back after 20 ms. Timers are never delayed.
  *
  * Except for the first three, all functions need the mutex that was passed to shared_loop_init().
  */
@@ -36,6 +38,7 @@ struct shared_loop {
     int standby_fd; /* the epoll descriptor on which the owner sleeps; -1 until the first offer */
     int alarm_fd;   /* a timerfd that wakes the owner; likewise */
     uint64_t alarm_ms; /* the loop's time at which it expires, or UINT64_MAX */
+    uint64_t idle_ms;  /* the loop's time at which a caller last left it with WATCHER_NONE */
 };
 
 /* `loop` need not be initialised before the first offer. */
@@ -58,11 +61,12 @@ void shared_loop_return(struct shared_loop *shared);
 /* Takes the loop if it is free, or about to be. The mutex may be released meanwhile. Returns false
  * if another thread runs the loop, or if this thread has too little stack left for it. */
 bool shared_loop_take(struct shared_loop *shared, enum loop_watcher watcher);
-/* Ends a successful shared_loop_take(). `watcher` must not be WATCHER_NONE. */
+/* Ends a successful shared_loop_take(). WATCHER_NONE is only for a caller that has just polled,
+ * and it means WATCHER_OWNER unless such callers follow each other closely. */
 void shared_loop_leave(struct shared_loop *shared, enum loop_watcher watcher);
 /* Returns true if the loop is free, and the program polls its descriptors. */
 bool shared_loop_is_polled(const struct shared_loop *shared);
-/* If so, makes the owner poll them instead. */
-void shared_loop_end_polling(struct shared_loop *shared);
+/* If the loop is free, makes the owner poll its descriptors. */
+void shared_loop_watch(struct shared_loop *shared);
 
 #endif

@@ -82,18 +82,21 @@ static void thread_continues_after_timeout(void **state)
     }
 }
 
-/* The queue's thread sees a timer that a caller has left behind. */
+/* The queue's thread sees a timer that a caller has left behind, and also the work of a timer that
+ * has expired together with the caller's wait. */
 static void thread_handles_timers(void **state)
 {
     (void)state;
-    await_loop();
-    assert_int_equal(get_with(1, WAITS, 30), 0);
-    int status = wait_for(1, 1);
-    while (status == -ETIMEDOUT) {
-        usleep(5000);
-        status = wait_for(1, 0);
+    for (int round = 0; round < 18; round++) {
+        await_loop();
+        assert_int_equal(get_with(1, WAITS, 5), 0);
+        int status = wait_for(1, 1 + round % 6);
+        for (int ms = 0; status == -ETIMEDOUT && ms < PATIENCE_MS / 20; ms++) {
+            usleep(1000);
+            status = wait_for(1, 0);
+        }
+        assert_int_equal(status, KHO_EDEADLINE);
     }
-    assert_int_equal(status, KHO_EDEADLINE);
 }
 
 static void *call_and_count(void *arg)
