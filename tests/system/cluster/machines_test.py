@@ -187,6 +187,11 @@ def test_a_collection_with_fewer_replicas_survives_a_zone(clusters):
     refusal = cluster.kho("collection", "create", "drafts", "--replicas", "3", expect=None)
     assert refusal.code != 0 and "add a node to the smallest zone" in refusal.text
 
+    # A restore does not wait for another node.
+    cluster.kho("backup", "create", "backup", "notes", "--unencrypted")
+    cluster.kho("restore", "backup", "notes", "--as", "trial", "--yes")
+    assert len(cluster.kho("export", "trial", "--format", "jsonl").out.splitlines()) == 100
+
     add(cluster, clusters.member("f").start(), options=("--zone", "z"))
     assert status(cluster)["availability"]["zone_failures_tolerated"] == 1
     cluster.kho("collection", "create", "drafts", "--replicas", "3")

@@ -31,8 +31,8 @@ int collection_create(struct connection *connection, const struct kho_collection
     struct kho_map map;
     struct waited_status waited = {.done = false};
 
-    /* Zones must not delay a legal hold. */
-    if (settings->kind != KHO_COLLECTION_HOLD &&
+    /* Zones must delay neither a legal hold nor a mirror, whose records exist already. */
+    if (settings->state != KHO_COLLECTION_FILLING &&
         connection_collection(connection, settings->name) == NULL &&
         topology_map(connection->client, &map) &&
         topology_check_replicas(&map, settings->name, settings->replicas, error) != 0)

@@ -71,7 +71,9 @@ static int merge_collection(struct policy_plan *plan, struct kho_collection_info
         if (!owner.is_vacant || !family_is_root(owner.row.dataset))
             return names_refuse_creation(connection, wanted.name, &owner, error);
     }
-    if (existing == NULL && wanted.kind != KHO_COLLECTION_HOLD &&
+
+    /* Zones must not delay a restore, whose records exist already. */
+    if (existing == NULL && wanted.state != KHO_COLLECTION_FILLING &&
         topology_check_replicas(map, wanted.name, wanted.replicas, error) != 0)
         return refuse_setting(plan, wanted.name, "replicas");
     if (existing == NULL) {
