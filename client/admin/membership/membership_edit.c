@@ -227,6 +227,38 @@ static bool member_replaces_drained(const struct map *map, const struct member *
            replacement.state == MAP_NODE_DRAINING;
 }
 
+/* Returns true if some collection uses one of the two columns, but not the other. */
+static bool columns_differ(const struct map *map, uint32_t a, uint32_t b)
+{
+    for (uint32_t c = 0; c < map->collection_count; c++) {
+        struct map_collection collection;
+        map_collection(map, c, &collection);
+        if ((a < collection.replicas) != (b < collection.replicas))
+            return true;
+    }
+    return false;
+}
+
+/* A drain during a round may choose a node that is just leaving the row. That node keeps the
+ * partition (R5), so in another column it could keep the records of a collection that it has left,
+ * where no erasure reaches them. Such a row gets its previous replicas back, and moves in a later
+ * round. A rise of the replica count has no complete previous row to return to. */
+static void target_keep_columns(const struct map *map, uint16_t *target)
+{
+    for (uint32_t partition = 0; partition < map->partitions && !map_is_widening(map);
+         partition++) {
+        const uint8_t *previous = map_previous(map, partition);
+        uint16_t *row = target + (size_t)partition * map->width;
+        bool crosses = false;
+        for (uint32_t k = 0; previous != NULL && k < map->width; k++)
+            for (uint32_t j = 0; j < map->width; j++)
+                crosses |= j != k && row[j] == map_row_replica(previous, k) &&
+                           row[j] != map_replica(map, partition, j) && columns_differ(map, j, k);
+        for (uint32_t k = 0; crosses && k < map->width; k++)
+            row[k] = (uint16_t)map_row_replica(previous, k);
+    }
+}
+
 /* Computes the table that the edited list of nodes should have once all rounds are done. For a
  * replacement, the new node gets exactly the entries of the old one, unless that has already been
  * drained (member_replaces_drained()). */
@@ -425,6 +457,7 @@ static int member_edit_placement(struct client *client, struct member *member,
     if (rc == 0) {
         member_report_imbalance(member, parts, target);
         member_report_intake(client, member, parts, target);
+        target_keep_columns(&client->map, target);
         rc = member_start_round(client, member, parts, target);
     }
     client_release(client, target);

@@ -1,9 +1,11 @@
 """Servers with several disks: placement and the status know which nodes share a machine, and one
 command adds, drains or removes all nodes of a machine."""
 
+import os
+
 import pytest
 
-from harness import STATUS
+from harness import KHO, STATUS, Program, wait_for
 from history import Story
 from members import free_ports
 import network
@@ -203,3 +205,25 @@ def test_a_collection_with_fewer_replicas_survives_a_zone(clusters):
     for member in cluster.members[:2]:
         member.kill()
     assert len(cluster.kho("export", "notes", "--format", "jsonl").out.splitlines()) == 100
+
+
+def test_a_drain_during_a_round_leaves_no_records_behind(clusters):
+    """The only node that can take the dead one's place in a row is the one that is just leaving that row."""
+    cluster = clusters.of([clusters.member(name) for name in "abcde"], partitions=32, replicas=5)
+    cluster.kho("collection", "create", "notes", "--replicas", "3")
+    rows = "".join('{"id": "key%d", "text": "%s"}\n' % (number, os.urandom(4000).hex()) for number in range(300))
+    cluster.kho("import", "notes", "-", "--format", "jsonl", stdin=rows.encode())
+
+    joining = clusters.member("f").start()
+    adding = Program(KHO, "--cluster", cluster.cluster, "node", "add", "f", joining.address, "--max-rate", "64K")
+    wait_for("the round has begun", lambda: "f" in held(cluster))
+    adding.end()
+    cluster.members[4].kill()
+    cluster.kho("node", "drain", "e", *UNLIMITED)
+    cluster.kho("node", "rm", "e")
+
+    # A record beyond the three replicas would be out of every erasure's reach.
+    cluster.kho("repair")
+    nodes = cluster.status().values()
+    stored_bytes = sum(node["stats"]["value_bytes"] for node in nodes)
+    assert round(stored_bytes / len(rows), 1) == 3
