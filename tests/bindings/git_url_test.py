@@ -41,6 +41,7 @@ def published(sandbox):
     return environment
 
 
+@pytest.mark.slow
 def test_cmake(published):
     Path(path("CMakeLists.txt")).write_text(f"""
         cmake_minimum_required(VERSION 4.4)
@@ -76,6 +77,7 @@ def test_pip(published, python, clusters):
     assert run(*python, "-c", program, environment=variables).text == path("packages/kho/__init__.py") + " None\n"
 
 
+@pytest.mark.slow
 def test_go(published, bindings, clusters):
     bindings.script("go")
     os.mkdir(path("hello"))

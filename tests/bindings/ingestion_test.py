@@ -176,6 +176,7 @@ def test_kills_of_producers_consumers_and_nodes(clusters, python, settings):
     kill(*processes)
 
 
+@pytest.mark.slow
 def test_interruptions_at_the_worst_moments(clusters, python):
     pipeline = Pipeline(clusters, python)
     kho = pipeline.kho

@@ -46,6 +46,7 @@ def connect(language, script):
     return lambda **environment: run(*command, environment=environment, expect=1)
 
 
+@pytest.mark.slow
 def test_system_lacks_what_the_library_needs(connect):
     for file, version, cause in NEEDS:
         library = library_that_needs(file, version)

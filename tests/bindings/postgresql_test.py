@@ -21,6 +21,7 @@ def database():
         yield connection
 
 
+@pytest.mark.slow
 def test_table_follows_the_collection(python, database, clusters):
     cluster, expected = clusters.local("citizens"), {}
     environment = {"KHO_CLUSTER": cluster.seeds(), "KHO_CERTS": cluster.issue("service", "reports")}

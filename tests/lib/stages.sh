@@ -12,10 +12,10 @@ features          ci     the system tests of every feature
 newcomer          ci     the quick tier and its lengthy tests, without privileges, in an awkward environment
 upgrade           ci     an upgrade from the last release, under load
 asan              ci     unit tests and fuzz replays with ASan and UBSan
-tsan              ci     the tests of threads with ThreadSanitizer
+tsan              ci     the unit tests of threads with ThreadSanitizer; in the full tier, also the system tests
 docs              ci     the guides and the reference build into a site without a broken link
 abi               ci     the binary interface of libkho is unchanged, and no program needs too new a library
-parts             ci     libkho, the node and the tools build alone, and each program loads only its own libraries
+parts             ci     each program loads only its own libraries, and libkho builds alone; in the full tier, so do the others
 new-code          ci     clang-tidy, strict mypy, ESLint and ansible-lint on the files that are new since 0.5.0
 models            ci     the exhaustive models of the protocol that take seconds
 system-long       full   the slow system tests that need the release build
@@ -86,12 +86,16 @@ build_asan() {
     build_locked "$asan" "$targets" --preset asan
 }
 
+# Only the full tier runs the programs with TSan.
 build_tsan() {
-    local programs='kho_cli kho-node system_load system_queue example_service_uv example_service_blocking'
-    programs+=' example_service_epoll conformance_driver kho-s3 unit_api_test unit_lanes_test unit_resolver_test'
-    programs+=' unit_completion_queue_test unit_queue_backpressure_test unit_io_engine_test unit_tls_handshake_test'
-    programs+=' unit_queue_fallback_test'
-    build_locked "$tsan" "$programs kho-agent" --preset tsan
+    local programs='unit_api_test unit_lanes_test unit_resolver_test unit_completion_queue_test unit_io_engine_test'
+    programs+=' unit_queue_backpressure_test unit_queue_fallback_test unit_queue_caller_test unit_shared_loop_test'
+    programs+=' unit_tls_handshake_test'
+    if [ "$tier" = full ]; then
+        programs+=' kho_cli kho-node kho-agent kho-s3 system_load system_queue conformance_driver'
+        programs+=' example_service_uv example_service_blocking example_service_epoll'
+    fi
+    build_locked "$tsan" "$programs" --preset tsan
 }
 
 # Huge pages save 20 to 30 % in tests that start a process for each seed or failure.
@@ -185,7 +189,7 @@ stage_abi() {
 stage_parts() {
     build_release # It also fills the compiler cache for the partial builds.
     tests/lib/libraries "$release"
-    tests/lib/parts
+    if [ "$tier" = full ]; then tests/lib/parts; else tests/lib/parts library; fi
 }
 
 # This is no stage of a tier. It only builds ahead for upgrade, asan and tsan, which report any errors.
@@ -219,9 +223,10 @@ stage_models() {
     run_ctest "$release" -L model -LE model-long
 }
 
-# CI places thousands of nodes, and simulates years of backups and ranges of seeds, only in the release build.
+# CI runs the unit tests that repeat their steps over much data only in the release build.
 stage_asan() {
-    local repetitive=(-E '^unit\.(placement_many|placement_servers|backup_core|hunt)_test$')
+    local names='placement_(many|servers)|backup_core|hunt|compaction|compaction_throttle|index|footer_load|census|startup_memory'
+    local repetitive=(-E "^unit\\.($names)_test\$")
     [ "$tier" != full ] || repetitive=()
     build_asan
     run_ctest "$asan" -L 'unit|fuzz' "${repetitive[@]}" -j $(($(job_count) + 1)) # Some of them mostly wait.
@@ -232,12 +237,9 @@ stage_tsan() {
     mapfile -t files < <(files_with_marker threads)
     build_tsan
     run_ctest "$tsan" -L threads
-    if [ "$tier" = full ]; then
-        run_pytest "$tsan" threads "${files[@]}"
-        KHO_IO_ENGINE=posix run_pytest "$tsan" threads "${files[@]}"
-    else
-        run_pytest "$tsan" 'threads and not slow' "${files[@]}"
-    fi
+    [ "$tier" = full ] || return 0
+    run_pytest "$tsan" threads "${files[@]}"
+    KHO_IO_ENGINE=posix run_pytest "$tsan" threads "${files[@]}"
 }
 
 # --- The full tier --------------------------------------------------------------------------------

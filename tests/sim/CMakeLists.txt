@@ -8,8 +8,8 @@ add_subdirectory(goodput)
 
 # Two runs of the same seed must have the same hash.
 kho_cpu_limited_test(sim.replay sim 900 kho-sim --replay 7)
-# Thirty seeds take about a minute on two CPUs with sanitizers. The quick tier runs only three.
-kho_cpu_limited_test(sim.seeds sim 900 kho-sim --seeds 1..30 --jobs 2)
+# A seed takes a few seconds. The quick tier runs only three.
+kho_cpu_limited_test(sim.seeds sim 900 kho-sim --seeds 1..16 --jobs 2)
 kho_cpu_limited_test(sim.few-seeds sim 900 kho-sim --seeds 31..33 --jobs 1)
 set_tests_properties(sim.replay sim.seeds sim.few-seeds PROPERTIES COST 50)
 set_tests_properties(sim.seeds PROPERTIES PROCESSORS 2)

@@ -126,6 +126,7 @@ def test_an_object_that_loses_a_chunk_keeps_its_last_whole_copy(site):
     assert alarms() == {("scans", "vanished")}
 
 
+@pytest.mark.slow
 @pytest.mark.unsanitized
 def test_a_pruning_by_hand_keeps_the_only_vanished_record_of_a_large_collection(site):
     """No job has used the directory, and a sample would miss the record in one of two runs."""
@@ -223,6 +224,7 @@ def test_one_record_that_vanishes_is_noticed(site):
     assert "people" in site.prune() and alarms() == {("people", "vanished")}
 
 
+@pytest.mark.slow
 def test_a_rename_to_a_used_name_hides_no_loss(site):
     site.create("people")
     load(site, "people", range(100, 10000), "first")
@@ -405,6 +407,7 @@ def test_a_reused_name_raises_no_alarm_and_both_collections_stay_guarded(site):
     assert site.alarms_after_a_point() == {("claims", "vanished"), ("cases", "shrunk")}
 
 
+@pytest.mark.slow
 def test_no_rename_raises_a_threshold(site):
     site.job.args += ("--alarm-threshold", "people=1%,land=1%,queue-*=exempt")
     for name in "people", "orders", "queue-staging":
@@ -430,6 +433,7 @@ def test_no_rename_raises_a_threshold(site):
     assert "queue-2 has the threshold of its former name 'orders'" in site.job.log()
 
 
+@pytest.mark.slow
 def test_lines_of_thresholds_add_up_and_are_reloaded(site):
     config = Path(path("job.conf"))
     site.job.args += ("--config", str(config))
@@ -451,6 +455,7 @@ def test_lines_of_thresholds_add_up_and_are_reloaded(site):
     assert "--alarm-threshold people=exempt" in site.job.log()
 
 
+@pytest.mark.slow
 @pytest.mark.unsanitized
 def test_each_further_alarm_is_news(site):
     names = ["office-%d" % number for number in range(7)]

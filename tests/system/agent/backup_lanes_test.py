@@ -86,6 +86,7 @@ def test_objects_in_lanes_stay_whole(clusters):
         assert cluster.kho("get", collection, name).out == bodies[name]
 
 
+@pytest.mark.slow
 @pytest.mark.threads
 def test_the_other_jobs_in_lanes(clusters):
     """ThreadSanitizer sees the lanes of an export, an expiry, a verification, a mirror and a restore's plan."""
@@ -113,6 +114,7 @@ def test_the_other_jobs_in_lanes(clusters):
     assert plan["collections"][0]["records_at_stake"] == 0
 
 
+@pytest.mark.slow
 @pytest.mark.unsanitized
 def test_lanes_find_each_suppressed_record_once(clusters):
     """The lanes compare a ledger with a collection, with its trash, with a backup and with a mirror's first copy."""
@@ -186,6 +188,7 @@ def test_lanes_survive_a_full_disk_writes_new_maps_and_a_lost_node(clusters):
     check_restore(cluster, "copy", "--lanes", "2")
 
 
+@pytest.mark.slow
 def test_commands_continue_with_other_lanes(clock, cluster):
     run(KHO, "key", "add", "keys")
     fill(cluster, "records", 300, 100000)
@@ -203,6 +206,7 @@ def test_commands_continue_with_other_lanes(clock, cluster):
     check_equal(records(cluster, "copy"), records(cluster, "records"), "the copy is equal")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("days", [2, 8])
 def test_unfinished_point_delays_the_purge_for_a_week(clock, cluster, days):
     def is_purged():
@@ -237,6 +241,7 @@ def read_bytes():
     return int(Path("/proc/self/io").read_text().split()[1])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("encrypted", [True, pytest.param(False, marks=pytest.mark.slow)])
 def test_index_saves_reads_and_cannot_hide_a_record(clock, cluster, encrypted):
     def bytes_to_recover(deleted, *words, warns=False):

@@ -121,6 +121,7 @@ class Audited:
             self.read_many()
 
 
+@pytest.mark.slow
 def test_the_real_archive_has_no_gap_if_its_volume_is_mounted_late(clusters):
     site = Audited(clusters)
     site.fill_log(15)
@@ -139,6 +140,7 @@ def test_the_real_archive_has_no_gap_if_its_volume_is_mounted_late(clusters):
     assert run(KHO, "audit", "verify", path("volume"), "--json").json()["gaps"] == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("killed_job", [False, True])
 def test_an_outdated_copy_does_not_pass_for_the_archive(clusters, killed_job):
     def position():
@@ -232,6 +234,7 @@ def test_an_admin_accepts_a_new_archive(clusters):
     assert warnings(site.cluster) == {}
 
 
+@pytest.mark.slow
 def test_a_new_archive_does_not_stop_the_services(clusters):
     site = Audited(clusters)
     site.fill_log(60)
@@ -240,6 +243,7 @@ def test_a_new_archive_does_not_stop_the_services(clusters):
     assert warnings(site.cluster), "the directory still needs the admin"
 
 
+@pytest.mark.slow
 def test_the_backlog_of_another_auditor_forces_no_acknowledgement(clusters):
     site = Audited(clusters)
     site.cluster.kho("auditor", "add", "slow")

@@ -30,6 +30,7 @@ def await_saved(cluster, collection, key):
         "restore", "backup", collection, key, "--plan", expect=None).text, PATIENCE)
 
 
+@pytest.mark.slow
 def test_idle_collection_gets_no_points_and_is_not_overdue(clock, cluster):
     def after(seconds):
         before = jobs(cluster)["backups"][0]["started_at_ms"]

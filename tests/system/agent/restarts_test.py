@@ -119,6 +119,7 @@ def test_check_of_the_backups_continues(cluster):
     wait_for("a new check that reads everything", lambda: first + " is damaged" in job.log(), PATIENCE)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("job_restarts", [True, False])
 def test_restart_does_not_lose_the_result_of_a_check(cluster, job_restarts):
     """A pipe in place of a point blocks the check until the node is down, so the job can neither report the damage
@@ -157,6 +158,7 @@ def test_restart_does_not_lose_the_result_of_a_check(cluster, job_restarts):
     assert cluster.kho("get", "kho.health", "job/check").json().get("rotation_ms"), "the rotation has begun"
 
 
+@pytest.mark.slow
 def test_old_chains_go_although_the_job_starts_before_the_nodes(clock, clusters):
     cluster = clusters.loopback(options=("--busy-poll-us", "0"))
     backup = (path("backup"), "--unencrypted")

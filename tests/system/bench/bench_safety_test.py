@@ -66,6 +66,7 @@ def test_run_succeeds_beside_real_data_and_leaves_nothing_behind(cluster, target
     expect_collections(cluster)
 
 
+@pytest.mark.slow
 def test_kept_collection_and_real_data_survive_later_and_refused_runs(cluster, target):
     say("--keep leaves the collection, and a run that did not create it does not drop it")
     run(BENCH, "get", *target, *SHORT, "--collection", "bench.eid", "--keep")

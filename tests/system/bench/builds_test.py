@@ -88,6 +88,7 @@ class Tree:
         return int(re.search(r"^cache_miss\t(\d+)", printed, re.M)[1])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first, second", [pytest.param(*pair, marks=() if pair in MAIN_PAIRS else pytest.mark.slow)
                                            for pair in itertools.permutations(BUILDS, 2)])
 def test_a_build_works_after_another(first, second):
@@ -96,6 +97,7 @@ def test_a_build_works_after_another(first, second):
     tree.build(BUILDS[second][0])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("pattern", ["CMakeFiles/*/CMakeCCompiler.cmake", "client/CMakeFiles/kho_backup_core.dir/**/*.o"],
                          ids=["configuring", "compiling"])
 @pytest.mark.parametrize("first, second", [

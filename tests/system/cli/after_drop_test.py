@@ -19,6 +19,7 @@ def drop(cluster, name):
     cluster.kho("collection", "drop", name, "--permanent", "--yes")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("root", ("with its ledger", "without a ledger", "of a copy of a copy"))
 def test_the_original_returns_into_the_family_of_a_copy_that_has_distrusted_erasures(new, root):
     keys = "trusted", "forged", "later", "kept"

@@ -298,6 +298,7 @@ def test_two_sites_that_have_left_do_not_stand_in_for_a_third(main, new):
     assert answer("main", "--archive", "spare,third", expect=0) == ([], ["before", "elsewhere"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way", ("mirror", "restore"))
 def test_a_site_between_two_searched_ones_is_a_gap(main, new, way):
     def move(source, target):

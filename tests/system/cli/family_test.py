@@ -86,6 +86,7 @@ def follow(cluster, message):
     cluster.kho(*re.search(r"'kho (.*?)'", message)[1].split())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("flags", ((), ("--permanent",)), ids=("trashed", "deleted"))
 def test_the_name_of_a_copy_without_an_original_goes_only_to_a_relative(main, new, flags):
     other = new()
@@ -193,6 +194,7 @@ def test_a_trial_copy_does_not_free_the_name_of_the_copy_that_was_in_service(mai
     assert KEPT in import_people(main, "people", expect=6)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way", ("restore", "cluster", "mirror", "copy"))
 def test_an_unrelated_collection_that_arrives_under_the_name_of_a_dropped_copy_stays_apart(main, new, way):
     other, unrelated = new(), new()
@@ -293,6 +295,7 @@ def test_an_import_and_a_rename_fail_if_the_note_on_a_given_up_name_is_out_of_re
     assert unreadable in rename(cluster, "cases-new", "cases", "--deadline", "2s", **failing)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way", ("undrop", "rename"))
 def test_an_original_that_gets_the_name_of_its_copy_leaves_its_erasures_to_its_backups(main, way):
     main.restore("cases", "--as", "trial")
@@ -313,6 +316,7 @@ def test_an_original_that_gets_the_name_of_its_copy_leaves_its_erasures_to_its_b
     assert values(main, "cases") == ONLY_SECOND
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("words", ((), ("files",), ("trial",), ("files", "--as", "look")), ids=lambda words: " ".join(words))
 def test_a_restore_carries_the_names_of_a_family_into_a_new_cluster(main, new, words):
     for name in "trial", "gone":
@@ -338,6 +342,7 @@ def test_a_restore_carries_the_names_of_a_family_into_a_new_cluster(main, new, w
     assert {tuple(values(other, name)) for name in collections(other)} == {("", "")}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name, used", (("cases", True), ("files", False), ("files", True)))
 def test_a_restore_replaces_the_collection_that_a_policy_has_created(main, new, name, used):
     main.grant("dpo", "cases", "erase")
@@ -380,6 +385,7 @@ def test_a_restore_stops_for_a_namesake_that_has_points_of_its_own(main, new):
     assert (values(other, "cases"), trash) == (ONLY_SECOND, [["", "early"]])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("words, flags, newer", [
     (("--as", "look"), ("--erase-again",), ""), (("--as", "look"), ("--erase-again", "--reinstate"), "again"),
     (("p3",), ("--erase-again",), ""), (("p3",), ("--reinstate",), "again")])
@@ -426,6 +432,7 @@ def test_a_restored_copy_does_not_absorb_an_unrelated_collection_that_was_droppe
     assert "the name people belongs to another collection" in refusal(other, "people")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("switch", ("take-over", "two renames"))
 def test_an_erasure_after_the_import_reaches_a_replacement(main, switch):
     main.kho("export", "cases", "cases.kho")
@@ -550,6 +557,7 @@ def test_an_erasure_is_refused_while_a_mirror_maintains_a_relative(main, new):
     assert values(spare, "cases") == values(spare, "may") == ONLY_SECOND
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("original", ("in use", "dropped", "unknown"))
 def test_the_mirror_of_a_copy_passes_an_erasure_on_to_the_whole_family(main, new, original):
     source, spare = new() if original == "unknown" else main, new()
@@ -568,6 +576,7 @@ def test_the_mirror_of_a_copy_passes_an_erasure_on_to_the_whole_family(main, new
     assert values(spare, "cases") == ONLY_SECOND
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way, followed", [("named", "cases"), ("granted", "cases"), ("granted", "trial"), ("dropped", "cases")])
 def test_an_erasure_reaches_a_mirrored_relative_that_the_mirror_no_longer_follows(main, new, ca, way, followed):
     spare = new()
@@ -594,6 +603,7 @@ def test_an_erasure_reaches_a_mirrored_relative_that_the_mirror_no_longer_follow
     spare.kho("verify", "--deep")
 
 
+@pytest.mark.slow
 def test_a_mirror_advises_only_the_steps_that_clear_its_way(main, new):
     spare = new()
     for site in main, spare:
@@ -615,6 +625,7 @@ def test_a_mirror_advises_only_the_steps_that_clear_its_way(main, new):
     assert values(spare, "cases") == BOTH
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("erased_in", ["cases", "people"])
 def test_a_mirror_repeats_the_erasures_of_a_dropped_original_in_the_copies_that_the_target_has_in_use(main, new, erased_in):
     spare = new()
@@ -630,6 +641,7 @@ def test_a_mirror_repeats_the_erasures_of_a_dropped_original_in_the_copies_that_
     spare.kho("verify", "--deep")
 
 
+@pytest.mark.slow
 def test_a_failback_repeats_the_erasures_of_a_dropped_collection_in_the_fenced_one(main, new):
     spare = new()
     fill(main, "cars", "real")
@@ -646,6 +658,7 @@ def test_a_failback_repeats_the_erasures_of_a_dropped_collection_in_the_fenced_o
     main.kho("verify", "--deep")
 
 
+@pytest.mark.slow
 def test_the_mirror_of_a_copy_passes_on_the_erasures_that_a_refused_original_has_missed(main, new):
     spare = new()
     main.restore("cases", "--as", "people")
@@ -756,6 +769,7 @@ def test_no_rename_lifts_a_hold(main, held):
     assert "case 'appeal'" in erase(main, "files", expect=6)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("related", (True, False), ids=("successor", "unrelated"))
 def test_the_take_over_of_a_mirror_is_refused_if_its_copy_would_be_incomplete(main, new, related):
     spare = new()

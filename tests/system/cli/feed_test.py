@@ -95,6 +95,7 @@ def cluster(clusters):
     return cluster
 
 
+@pytest.mark.slow
 def test_consumer_that_is_killed_at_random_ends_up_with_a_copy(clusters, settings):
     seconds = settings(seconds=3).seconds
     cluster = start_cluster(clusters)

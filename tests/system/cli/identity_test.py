@@ -109,6 +109,7 @@ def test_the_erasures_of_another_site_do_not_reach_a_restored_copy_that_is_in_se
     assert values(main, "cases-2") == ["real", "real"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("namesake", (False, True))
 def test_a_swapped_mirror_does_not_begin_beside_a_restored_copy_before_the_first_erasure(new, namesake):
     old, main = new(), new()
@@ -126,6 +127,7 @@ def test_a_swapped_mirror_does_not_begin_beside_a_restored_copy_before_the_first
     assert values(main, "cases") == ["real", "real"]
 
 
+@pytest.mark.slow
 def test_a_mirror_in_both_directions_does_not_refuse_the_targets_own_erasures(new):
     east, west = new(), new()
     fill(east, "cases", "good")
@@ -143,6 +145,7 @@ def test_a_mirror_in_both_directions_does_not_refuse_the_targets_own_erasures(ne
     assert values(east, "cases-2") == values(west, "cases-2") == ["", "good"]
 
 
+@pytest.mark.slow
 def test_a_collection_that_a_failover_has_lost_gets_no_erasures_of_a_namesake_by_default(new):
     keys = "p1", "p2", "p3"
     source, target = new(), new()
@@ -257,6 +260,7 @@ def test_a_lost_cluster_gets_the_records_of_a_replaced_collection_only_on_reques
     assert points() == saved
 
 
+@pytest.mark.slow
 def test_a_time_between_a_take_over_or_a_rename_and_the_next_point_is_refused(new):
     cluster = new()
     fill(cluster, "people", "good")
@@ -333,6 +337,7 @@ def test_an_undo_does_not_overlook_the_collection_that_had_the_name(new):
     assert values(cluster, "retired", ["p1"]) == ["good"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("drop", ((), ("--permanent",)), ids=("trash", "permanent"))
 def test_a_mirror_that_has_missed_a_rename_keeps_two_collections_apart(new, drop):
     source, target = new(), new()
@@ -355,6 +360,7 @@ def test_a_mirror_that_has_missed_a_rename_keeps_two_collections_apart(new, drop
     assert values(source, "cases") == ["new", "new"]
 
 
+@pytest.mark.slow
 def test_the_csv_header_stays_with_the_records(new, ca):
     def export(cluster, name="people", **options):
         result = cluster.kho("export", name, "--format", "csv", **options)

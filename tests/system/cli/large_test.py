@@ -51,6 +51,7 @@ def holds(cluster, name, needle):
     return False
 
 
+@pytest.mark.slow
 def test_every_node_stores_text_compressed_and_random_bytes_uncompressed(clusters, values):
     cluster = clusters.local(secure=False)
     put_all(cluster, values)

@@ -46,6 +46,7 @@ def test_a_target_that_has_erased_only_its_own_records_does_not_stop_the_mirror(
     assert values(spare, "cases") == ["real", "real"]
 
 
+@pytest.mark.slow
 def test_the_mirror_refuses_a_copy_that_would_lack_what_only_the_target_has_erased(new):
     main, spare = new(), new()
     fill(main, "cases", "real", KEYS)
@@ -93,6 +94,7 @@ def test_erasures_and_holds_reach_the_target_while_the_copy_is_refused(new):
     assert values(spare, "cases", KEYS) == ["", "", "real"]
 
 
+@pytest.mark.slow
 def test_a_restore_in_the_source_does_not_let_the_erasure_of_the_target_return(new):
     main, spare = new(), new()
     fill(main, "cases", "real", KEYS)
@@ -128,6 +130,7 @@ def test_a_failback_waits_for_an_erasure_that_the_mirror_has_missed_even_in_a_re
     assert values(main, "cases") == values(main, "monday") == values(spare, "monday") == ["", "real"]
 
 
+@pytest.mark.slow
 def test_a_refused_job_mirrors_the_other_collections_and_resumes_by_itself(new, ca):
     main, spare = new(), new()
     fill(main, "cases", "real")
@@ -167,6 +170,7 @@ def test_an_object_that_the_target_has_erased_is_mirrored_once_it_is_written_aga
     assert spare.kho("get", "cases", "p1").out == bytes(range(256)) * 12000
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("words", (("cases", "--as", "trial"), ("cars",), ()))
 def test_a_restore_in_the_target_does_not_revoke_the_key_of_the_mirror(new, words):
     main, spare = new(), new()
@@ -205,6 +209,7 @@ def test_a_restore_in_a_target_without_copies_does_not_revoke_the_key_of_the_mir
     assert values(spare, "cases") == ["real", "real"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way, erases", (("release", True), ("reinstate", True), ("release", False)))
 def test_a_failback_brings_back_no_released_hold(new, way, erases):
     def holds():
@@ -239,6 +244,7 @@ def is_revoked(cluster, who):
     return "ECERTREVOKED" in cluster.kho("collection", "ls", "--json", who=who, expect=None).text
 
 
+@pytest.mark.slow
 def test_the_status_says_that_a_mirror_lacks_a_grant(new, ca):
     main, spare = new(), new()
     fill(main, "cases", "real")

@@ -38,6 +38,7 @@ def test_a_failback_leaves_an_unrelated_namesake_alone(main, new):
     assert [values(main, name) for name in ("own", "look", "cases")] == [BOTH, BOTH, ["", "other"]]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("same", (True, False))
 def test_a_mirror_asks_about_a_namesake_in_the_trash(main, new, same):
     spare = new()
@@ -299,6 +300,7 @@ def test_an_export_follows_its_collection_into_the_family_of_a_namesake(main, ne
     assert values(other, "archive") == ["", "other"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("as_copy", (False, True))
 def test_an_export_of_another_cluster_follows_its_collection_into_the_family_of_a_namesake(main, new, as_copy):
     main.kho("export", "cases", "old.kho")

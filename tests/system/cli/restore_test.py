@@ -403,6 +403,7 @@ def test_repeated_restore_ignores_no_changed_option(old, new):
     assert "the options do not apply to people" in target.kho("restore", DIR, *KEY, "--yes", expect=8).text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("detour", ("later", "latest", "tampered"))
 def test_the_same_trust_does_not_vouch_for_other_records(old, new, detour):
     old.back_up()
@@ -432,6 +433,7 @@ def test_trusting_restore_of_a_collection_warns_of_rules_that_came_without_trust
     assert "restore into a new cluster" in target.kho("restore", DIR, "people", *KEY, "--yes", "--trust-until", early).text
 
 
+@pytest.mark.slow
 def test_interrupted_restore_continues_only_with_the_same_trust(old, new):
     add_bulk(old, "first")
     old.back_up()
@@ -445,6 +447,7 @@ def test_interrupted_restore_continues_only_with_the_same_trust(old, new):
     check_equal(records(target, "people"), records(old, "people"), "the restore is complete")
 
 
+@pytest.mark.slow
 def test_interrupted_restore_of_an_older_release_is_not_advised_to_drop_its_options(old, new):
     add_bulk(old, "first")
     old.back_up()
@@ -479,6 +482,7 @@ def test_job_and_status_say_how_a_recreated_collection_gets_its_backup(old):
     assert records(old, "copy").keys() == {"k/0"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ((), ("--objects",)), ids=("records", "objects"))
 def test_one_citizens_recovery_costs_no_read_per_earlier_erasure(old, kind):
     def cost(*words):
@@ -1081,6 +1085,7 @@ def test_one_wrong_clock_prunes_no_recent_point(old):
     assert points() >= before, "the job's clock is fast"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("lock_opens", (True, False))
 def test_pruning_spares_the_points_of_a_running_restore(old, lock_opens):
     old.back_up()

@@ -180,6 +180,7 @@ def test_objects_keep_their_chunks(old):
     old.kho("get", "copy", "junk", expect=1)
 
 
+@pytest.mark.slow
 def test_interrupted_copy_is_not_continued_for_another_time(old):
     old.back_up()
     expected, at = records(old, "people"), moment()

@@ -53,6 +53,7 @@ def sites(new, ca):
     return main, spare
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("words", ((), ("cases",)), ids=("cluster", "collection"))
 def test_a_dropped_collection_returns_with_the_rules_of_both_sites(sites, words):
     _, spare = sites
@@ -62,6 +63,7 @@ def test_a_dropped_collection_returns_with_the_rules_of_both_sites(sites, words)
     assert values(spare, "cases") == ["real", "real"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mutation, observe, wrong", (("trash_grants_restored", readers, ["tax", "police"]),
                                                       ("trash_settings_restored", retention, TEN_YEARS // 10),
                                                       ("missed_holds_omitted", cases, [])))
@@ -73,6 +75,7 @@ def test_a_mutated_restore_keeps_outdated_rules(sites, mutation, observe, wrong)
     assert observe(spare) == wrong
 
 
+@pytest.mark.slow
 def test_no_grant_returns_from_the_trash_if_the_sites_have_none_in_common(sites):
     main, spare = sites
     for service in "tax", "court":
@@ -83,6 +86,7 @@ def test_no_grant_returns_from_the_trash_if_the_sites_have_none_in_common(sites)
     assert readers(spare) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("words", ((), ("cases", "--take-over")), ids=("cluster", "collection"))
 def test_a_collection_in_use_gets_the_holds_that_it_has_missed(sites, words):
     _, spare = sites
@@ -108,6 +112,7 @@ def test_a_hold_that_was_added_meanwhile_brings_back_no_record_that_this_site_ha
     assert (cases(spare), values(spare, "cases")) == ([], ["", "real"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("site", (0, 1), ids=("main", "spare"))
 def test_a_collection_that_was_dropped_and_created_again_does_not_count_as_restored(sites, site):
     site = sites[site]
@@ -119,6 +124,7 @@ def test_a_collection_that_was_dropped_and_created_again_does_not_count_as_resto
     assert (site.restore()["cases"], values(site, "cases")) == ("exists", ["real", "real"])
 
 
+@pytest.mark.slow
 def test_a_withdrawn_grant_does_not_return_once_the_trash_has_lost_the_collection(sites):
     main, spare = sites
     with fenced(main):
@@ -154,6 +160,7 @@ def test_a_nightly_restore_gets_its_grants_but_no_hold_that_the_site_has_release
         assert ([one["service"] for one in grants], spare.reads("cases", "p1"), cases(spare)) == (["tax"], 0, [])
 
 
+@pytest.mark.slow
 def test_the_collection_that_a_failback_has_replaced_does_not_decide_the_settings(sites):
     main, spare = sites
     spare.kho("collection", "set", "cases", "--retention", "20y", "--yes")

@@ -198,6 +198,7 @@ def test_the_plan_of_an_import_checks_the_grant_the_quota_and_the_expiry(cluster
     refused_alike(cluster, USAGE, "ENOEXPIRY", "import", "copy", "sessions.kho", "--create")
 
 
+@pytest.mark.slow
 def test_plans_fail_without_an_admin_a_collector_a_node_or_the_authority(clusters):
     cluster = clusters.of([clusters.member(name) for name in "abcd"], partitions=16)
     a, _, _, d = cluster

@@ -222,6 +222,7 @@ def small(clusters):
     return main, spare, {"mirror": issue("service", "mirror")}
 
 
+@pytest.mark.slow
 def test_former_names_and_released_holds_survive_a_failover(small):
     main, spare, certs = small
     main.kho("hold", "add", "case", "people", "1/name")
@@ -245,6 +246,7 @@ def test_former_names_and_released_holds_survive_a_failover(small):
     assert (holds(spare), set(records(spare, "citizens"))) == ([], {"1/name", "3/name"})
 
 
+@pytest.mark.slow
 def test_a_mirror_follows_a_source_that_does_not_know_the_past_of_a_name(small):
     """The failover loses the main site's renames, so the spare site uses their names for unrelated records."""
     main, spare, certs = small
@@ -265,6 +267,7 @@ def test_a_mirror_follows_a_source_that_does_not_know_the_past_of_a_name(small):
         "people": {"2/name", "3/name"}, "boats": {"1/name"}}
 
 
+@pytest.mark.slow
 def test_a_take_over_replaces_a_namesake_but_no_unrelated_collection(small):
     def sync(*words, **options):
         return main.kho("mirror", "sync", "--to", spare.cluster, "--json", *words, **options)
@@ -338,6 +341,7 @@ def test_a_failback_gives_its_source_the_erasures_that_the_failover_has_lost(sma
     assert user_collections(spare) == {"people": "mirrored"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("party", [pytest.param("admin", marks=pytest.mark.slow), "service"])
 def test_a_failback_brings_back_no_grant_that_either_site_has_withdrawn(main, spare, certs, party):
     """Nothing can tell a new grant from a withdrawn one, so the admin decides."""

@@ -22,6 +22,7 @@ def service_codes(cluster, certs, name="people"):
     return {code_of(cluster, certs["registry"], *call) for call in calls}
 
 
+@pytest.mark.slow
 def test_the_old_site_is_reported_and_fenced_until_the_failback(main, spare, certs):
     mirror_once(main, spare, certs)
     assert "no live collection" in spare.kho(*FENCE, expect=None).text
@@ -55,6 +56,7 @@ def test_the_old_site_is_reported_and_fenced_until_the_failback(main, spare, cer
     assert not [code for site in (main, spare) for code in findings(snapshot(site)) if code.startswith("site_")]
 
 
+@pytest.mark.slow
 def test_a_promotion_is_refused_while_the_source_may_take_writes(main, spare, certs):
     def check_refused(reason, *options):
         for plan in (), ("--plan",):
@@ -219,6 +221,7 @@ def test_a_fence_stops_clients_that_need_no_grant(clusters, secure):
     cluster.kho("verify")
 
 
+@pytest.mark.slow
 def test_a_mirror_that_is_no_admin_of_its_source_reports_the_promotion(main, spare, certs):
     """The promotion revokes the mirror's key in the target too. A running mirror and a new one must both notice it."""
     key = issue("admin", "mirror")

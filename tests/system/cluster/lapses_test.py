@@ -177,6 +177,7 @@ def test_lapse_does_not_block_a_restart(clusters):
     cluster.kho("node", "ok-to-stop", "b")
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not shutil.which("promtool"), reason="promtool is not installed")
 def test_status_page_and_alerts_show_every_dead_job(clusters, cluster):
     spare = clusters.loopback("b")

@@ -89,6 +89,7 @@ def test_one_machine_is_healthy_but_warns_unless_it_is_a_trial(clusters):
         assert report["availability"]["zone_failures_tolerated"] == (0 if warns else 1)
 
 
+@pytest.mark.slow
 def test_server_is_added_and_the_one_with_the_authority_is_lost(clusters):
     """Both changes take one round, and no call fails unless a competing write hides its outcome."""
     cluster = servers(clusters, "a1 a2 b1 b2 c1 c2")

@@ -87,6 +87,7 @@ def poor_disk(**settings):
     return dict(preloaded("libpoor_disk.so"), **settings)
 
 
+@pytest.mark.slow
 def test_a_slow_disk_is_reported_and_not_relied_on_for_as_long_as_it_is_slow(clusters):
     slow = Path(path("slow"))
     cluster = clusters.of([clusters.member("a"), clusters.member("b"), clusters.member(
@@ -288,6 +289,7 @@ def test_a_replacement_needs_no_more_room_than_the_records_take(clusters):
     cluster.kho("node", "replace", "a", "b", tight.address, within=120)
 
 
+@pytest.mark.slow
 def test_the_full_receiver_of_another_move_does_not_block_a_replacement(clusters):
     _, _, dead = cluster = clusters.of([clusters.member(name) for name in "abc"], partitions=16)
     Path(path("keys.jsonl")).write_text("".join('{"id":"%d"}\n' % key for key in range(200)))

@@ -56,6 +56,7 @@ def test_exports_and_verifications(main, values):
     main.kho("export", "missing", path("all.json"), *lanes, expect=7)
 
 
+@pytest.mark.slow
 def test_a_killed_first_copy_continues(clusters, main):
     spare = one_node(clusters, "b", "other")
     mirror = "records", "--cluster", main.cluster, "--certs", main.service, "--to", spare.cluster, *confined(main)
@@ -78,6 +79,7 @@ def test_a_killed_first_copy_continues(clusters, main):
     assert json.loads(copied.out.splitlines()[-1])["records"] < RECORDS - 1000
 
 
+@pytest.mark.slow
 @pytest.mark.threads
 def test_erasures_and_expiry_reach_a_first_copy(clusters, main):
     spare = one_node(clusters, "b", "other")

@@ -58,6 +58,7 @@ def move_map_to_etcd(cluster, members):
     return urls, options
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("members", ["slow", "down slow silent", "closing healthy", *(
     pytest.param(members, marks=pytest.mark.slow) for members in ("slow slow slow", "down slow", "slow down closing"))])
 def test_changes_are_committed_despite_slow_handshakes(cluster, members):

@@ -68,6 +68,7 @@ def test_gateway_warns_of_a_limit_that_does_not_suit(cluster):
     assert "give it at least 128 MiB" in gateway_in(MemoryLimit(100), cluster).log()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["downloads", "uploads", pytest.param("records", marks=pytest.mark.slow)])
 def test_overloaded_gateway_stays_within_its_limit(cluster, settings, kind):
     """The stalled transfers of ten callers ask for several times the limit."""
@@ -103,6 +104,7 @@ def test_overloaded_gateway_stays_within_its_limit(cluster, settings, kind):
     assert limit.peak_mib() < mib
 
 
+@pytest.mark.slow
 def test_gateway_stays_within_its_limit_while_reads_rewrite_large_records(clusters):
     """One node has missed the records, and another is down, so even a HEAD or a listing must fetch and rewrite them."""
     cluster, data, limit = clusters.local(), os.urandom(8 * MIB), MemoryLimit(128)

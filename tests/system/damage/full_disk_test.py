@@ -120,6 +120,7 @@ def test_writes_are_refused_in_stages_and_resume_when_space_is_freed(clusters, d
     cluster.kho("verify")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("io_engine", ["uring", pytest.param("posix", marks=pytest.mark.slow)], indirect=True)
 def test_accepted_writes_survive_if_a_disk_without_a_reserve_fills(clusters, directory):
     """The blobs are not audited. A node's failing attempt to create a segment can take all space for a moment, so the

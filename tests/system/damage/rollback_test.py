@@ -25,6 +25,7 @@ def run_on_the_copy(node):
     node.start()
 
 
+@pytest.mark.slow
 def test_the_plan_of_a_salvage_counts_the_records_of_the_intact_node(clusters):
     cluster = clusters.loopback()
     for node in cluster.members[1:]:
@@ -39,6 +40,7 @@ def test_the_plan_of_a_salvage_counts_the_records_of_the_intact_node(clusters):
     assert re.search(r"^records +[\d,]+ +40 or more +0 ", cluster.kho("cluster", "accept-loss", "--yes").text, re.M)
 
 
+@pytest.mark.slow
 def test_a_mirror_replaces_a_copy_in_which_a_loss_was_accepted(clusters):
     source, target = (clusters.of([clusters.member(name) for name in names], partitions=64) for names in ("s", "abc"))
     sync = "mirror", "sync", "records", "--to", target.cluster

@@ -270,6 +270,7 @@ def test_a_restore_after_a_theft(cluster, clusters, sweep):
     sweep.check("restore", (*KEY, "--trust-until", theft, "--plan", "--json", "--cluster", target.cluster), judge)
 
 
+@pytest.mark.slow
 def test_a_collection_of_the_audit_logs(cluster, sweep):
     """No fault damages the archive. A node never frees its last audit file, so each copy gets all blocks."""
     cluster.kho("auditor", "add", "main")

@@ -96,6 +96,7 @@ def test_rate_limit_is_kept_and_does_not_cause_a_timeout(clusters):
     assert "at least 64K" in cluster.kho("feed", "records", "--max-rate", "20", expect=2).text
 
 
+@pytest.mark.slow
 def test_a_job_that_makes_no_progress_still_fails(cluster):
     job = cluster.kho_background("import", "copy", "-", "--format", "lines", "--encoding", "binary", "--create",
                                  "--max-rate", "4M", "--deadline", "4s")

@@ -117,6 +117,7 @@ def test_only_new_workers_use_a_cluster_that_has_replaced_the_old_one(connect, c
 
 # --- A new relay ---
 
+@pytest.mark.slow
 @pytest.mark.parametrize("falls_back", [False, True])
 def test_worker_stays_with_its_cluster_after_its_relay_has_died(connect, clusters, host_relays, falls_back):
     del os.environ["KHO_CERTS"], os.environ["KHO_CLUSTER"]

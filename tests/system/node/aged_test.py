@@ -3,6 +3,8 @@
 import os
 import pathlib
 
+import pytest
+
 from disks import disk, enter_mount_namespace
 from harness import BIN, STATUS, path, run, wait_for
 
@@ -31,6 +33,7 @@ def disk_findings(cluster):
     return [one["code"] for one in status["problems"] + status["warnings"] if one["code"].startswith("disk_")]
 
 
+@pytest.mark.slow
 def test_a_restore_and_a_hold_fit_into_dead_data(clusters):
     cluster = small_cluster(clusters, 580 * MIB, shards=1)
     keys = range(42)

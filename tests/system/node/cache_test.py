@@ -34,6 +34,7 @@ def get_all(client, numbers):
         assert [record.value.decode() for record in records] == [value(number) for number in batch]
 
 
+@pytest.mark.slow
 def test_scattered_hot_records_stay_in_memory_during_an_export(clusters):
     cluster = clusters.loopback("a", options=("--memory", str(MEMORY), "--recluster-rate", "0", "--scrub-days", "0"))
     lines = "".join(value(number) + "\n" for number in range(RECORDS))

@@ -121,6 +121,7 @@ def test_shard_that_waits_for_the_disk_does_not_trigger_the_watchdog(io_engine, 
     assert "spinning" not in node.log(), "the shard is not reported as spinning"
 
 
+@pytest.mark.slow
 def test_spinning_shard_triggers_the_watchdog(io_engine, members, node, manager):
     write("spin", "")
     await_log(node, manager, "is spinning")

@@ -19,6 +19,7 @@ SAVED = "srv/backup", "--key-file", "backup.keys"
 PATIENCE = 180
 
 
+@pytest.mark.slow
 def test_the_jobs_continue_on_a_new_machine(clusters):
     def work(key):
         cluster.kho("put", "records", key, "value")

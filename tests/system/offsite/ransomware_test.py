@@ -186,6 +186,7 @@ def rob(cluster, job):
     return later
 
 
+@pytest.mark.slow
 def test_the_runbook_recovers_from_the_locked_bucket(clusters):
     locked_bucket.start()
     old = create_office(clusters)

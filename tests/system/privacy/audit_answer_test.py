@@ -63,6 +63,7 @@ def test_each_call_is_one_line(site):
         assert answer["maintenance"] == []
 
 
+@pytest.mark.slow
 def test_the_lanes_of_a_job_are_one_bulk_read(site):
     site.kho("collection", "set", "people", "--audit", "off", "--yes")  # The import would fill the small logs.
     site.kho("import", "people", "-", "--format", "csv", "--key", "id",
@@ -155,6 +156,7 @@ def test_a_read_that_poses_as_a_feed_needs_list_and_is_on_the_page(site):
                      page, re.DOTALL), page
 
 
+@pytest.mark.slow
 def test_the_page_summarises_bulk_reads_per_service_and_purpose(site):
     site.kho("grant", "add", "civil", "people", "list", "--purpose", "census", "--until", "1d")
     site.kho("put", "people", KEY, VALUE)
@@ -195,6 +197,7 @@ def test_a_chunk_that_is_read_without_its_key_appears_under_its_object(site):
         ("by range", "scanned", True), ("sibling", "read", True)]
 
 
+@pytest.mark.slow
 def test_the_page_merges_adjacent_lines_and_says_what_was_seen(site):
     site.kho("collection", "create", "scans", "--objects", "--separator", "/")
     site.kho("grant", "add", "civil", "scans", "write", "--purpose", "civil-work", "--until", "1d")
@@ -228,6 +231,7 @@ def test_the_page_merges_adjacent_lines_and_says_what_was_seen(site):
         "a hold neither splits a line nor hides an admin's name"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("keys", ((KEY,), ("--group", CITIZEN), ()), ids=["key", "group", "all"])
 def test_a_hold_does_not_change_the_page(site, keys):
     def sections():

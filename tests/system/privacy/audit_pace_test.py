@@ -109,6 +109,7 @@ def test_a_job_waits_for_the_collector(site, name):
     assert site.count(name) == RECORDS
 
 
+@pytest.mark.slow
 def test_a_services_import_a_hold_and_an_undo_wait_too(site):
     site.cluster.kho("collection", "create", "loaded")
     site.cluster.admit("loaded")
@@ -156,6 +157,7 @@ def check_waits_through_silence(cluster):
     assert settled_records() == before
 
 
+@pytest.mark.slow
 def test_jobs_without_a_working_collector_go_on_as_far_as_is_safe(site, clusters):
     """The jobs run side by side, because each first waits for 15 s."""
     roomy, tight, doubted = (new_cluster(clusters, *node) for node in (("b", "4M"), ("c", "2M"), ("d", "2M")))
@@ -280,6 +282,7 @@ def test_a_complete_mirror_copies_a_hold_despite_a_backlog(site):
     assert site.count(hold) == 12000
 
 
+@pytest.mark.slow
 @pytest.mark.unsanitized
 def test_the_fill_of_a_benchmark_waits_for_the_collector(site):
     def start():

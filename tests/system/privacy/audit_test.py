@@ -121,6 +121,7 @@ def test_only_an_auditor_collects(site):
     assert not os.path.exists(path("stolen")), "an admin gets no archive"
 
 
+@pytest.mark.slow
 def test_the_archive_forgets_times_from_a_clock_that_was_ahead(site):
     def complete_until_ms(**options):
         return run(KHO, "audit", "who", "audit", "people", KEY, "--json", expect=None, **options).json()["complete_until_ms"]

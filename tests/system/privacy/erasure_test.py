@@ -180,6 +180,7 @@ def test_node_is_not_removed_before_its_audit_log_is_collected(clusters, cluster
     assert set(cluster.status()) == set("abc") and "audit log" not in removal, removal
 
 
+@pytest.mark.slow
 def test_cancelled_join_leaves_neither_records_nor_audit_entries_behind(clusters, cluster):
     run(KHO, "cert", "issue", "auditor", "main", "--ca", "pki")
     cluster.kho("auditor", "add", "main")

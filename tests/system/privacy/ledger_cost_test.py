@@ -162,6 +162,7 @@ def test_an_entry_that_is_forged_before_its_record_is_found(cluster):
     assert cluster.kho("verify", "--json", expect=5).json()["suppressed"] == {"people": 1}
 
 
+@pytest.mark.slow
 def test_the_rotation_and_a_deep_verification_find_what_a_forged_mark_hides(cluster):
     def forge_mark(rotated_days_ago=0):
         with raw_objects.connect(cluster, cluster.admin) as client:
@@ -319,6 +320,7 @@ def test_the_report_of_a_check_follows_no_symbolic_link(limited):
     assert Path(path("other")).read_text() == "kept"
 
 
+@pytest.mark.slow
 def test_a_mirror_and_a_failover_apply_only_new_erasures(cluster, clusters):
     def state():
         key, = (key for key in records(spare, "kho.mirror") if key.startswith("state/"))

@@ -113,6 +113,7 @@ def test_name_of_the_lease_holder_cannot_write_to_the_log_of_the_repair_daemon(l
     daemon.stop()
 
 
+@pytest.mark.slow
 def test_extreme_statistics_and_hostile_principals_leave_the_status_readable(liar, hostile):
     for number in (2**63 - 1, 2**63, 2**64 - 1):
         numbers = struct.pack("<Q", number) * 1000

@@ -281,6 +281,7 @@ def test_insecure_cluster_takes_only_collections(clusters):
     assert sorted(ids(cluster)) == ["people", "records"]
 
 
+@pytest.mark.slow
 def test_withdrawals_name_the_node_that_is_away_and_the_daemon_delivers_them(cluster):
     for words in ("old",), ("new", "--copy-of", "old"), ("dropped",):
         cluster.kho("collection", "create", *words)

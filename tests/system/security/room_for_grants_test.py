@@ -4,6 +4,8 @@ import os
 import pathlib
 import re
 
+import pytest
+
 from clusters import issue
 from copies import refused
 from harness import path
@@ -53,6 +55,7 @@ def test_plan_knows_the_room_and_a_full_map_can_revoke_and_rebalance(clusters):
     refused(cluster.kho("cluster", "set-replicas", "4", "--plan", "--json", expect=None), "ETOOLARGE", "kho grant rm")
 
 
+@pytest.mark.slow
 def test_equal_cluster_recovers_a_policy_whose_revocations_have_used_the_reserve(clusters):
     source = clusters.of([clusters.member("a")], "people", partitions=16)
     restored, promoted = (clusters.of([clusters.member(name)], partitions=16) for name in "bc")

@@ -180,6 +180,7 @@ def test_services_keep_their_access_after_a_take_over(clusters, authority):
     assert (people.records["1/a"].value, main.rights("tax", people)) == ("step-4", set())
 
 
+@pytest.mark.slow
 def test_a_revoked_admin_stays_revoked_after_a_total_loss(clusters, authority):
     main = play(clusters, authority, parse("back_up; revoke_certificate minh; back_up; lose; restore people 1")).main
     assert main.revoked == {"minh"}
@@ -372,6 +373,7 @@ def test_regression(clusters, authority, steps):
     play(clusters, authority, parse(steps))
 
 
+@pytest.mark.slow
 def test_an_erasure_reaches_both_collections_after_two_renames_instead_of_a_take_over(clusters, authority):
     play_slips(clusters, authority, parse(
         "create people; back_up; restore backups people 1 new; rename people old; rename new people; erase people 1 refused;"
@@ -467,6 +469,7 @@ def test_no_step_changes_a_locked_record(clusters, authority, name):
         "tamper NAME delete refused").replace("NAME", name)))
 
 
+@pytest.mark.slow
 def test_a_whole_restore_leaves_out_the_copy_of_a_namesake(clusters, authority):
     play_slips(clusters, authority, parse(
         LOST + "back_up; failover partly; create people; restore_all backups partly; restore backups old 1 old refused;"

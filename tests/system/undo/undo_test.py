@@ -167,6 +167,7 @@ def test_a_rewrite_is_no_write_and_one_node_may_be_away(office):
     assert office.people() == {**good("by-tax hidden"), "by-civil": "by-civil"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cause", ("lag", "crash", "unaudited", "truncated"))
 def test_a_gap_in_the_archive_leaves_the_key_alone(one_day, office, cause):
     office.begin(good("early late"))
@@ -216,6 +217,7 @@ def test_a_point_ends_a_gap_for_the_unchanged_keys_and_the_admin_can_accept_the_
     assert office.people() == {**good("unchanged deleted overwritten"), "hidden": "civil", "unknown": "civil"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("collected_while_off", (True, False))
 def test_auditing_that_is_off_for_the_whole_period_is_a_gap(office, collected_while_off):
     office.collect()

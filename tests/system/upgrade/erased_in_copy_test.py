@@ -149,6 +149,7 @@ FATES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fate", FATES)
 @pytest.mark.parametrize("is_stored", (True, False), ids=("before", "after"))
 def test_the_erasures_under_a_name_reach_its_earlier_points_whatever_becomes_of_the_copy(stored, new, fate, is_stored):
@@ -218,6 +219,7 @@ def test_a_copy_in_service_is_restored_as_itself_and_erased_through_its_original
     assert (moved.keys("cases"), moved.keys("cases-old")) == (["p3"], ["p1", "p3"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("state", ("moved-aside", "moved-trashed", "moved-deleted", "moved"))
 def test_an_original_gets_its_name_back_only_with_the_erasures_under_that_name(stored, state):
     moved = stored(state)
