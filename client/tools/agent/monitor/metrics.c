@@ -61,6 +61,7 @@ static const struct stat_metric {
     [STAT_clock_ahead_ms] = {"clock_ahead_seconds", MILLI, NULL},
     [STAT_version_lead_ms] = {"version_lead_seconds", MILLI, NULL},
     [STAT_clients_refused_ms] = {"clients_refused_seconds", MILLI, NULL},
+    [STAT_dated_ahead_until_ms] = {"dated_ahead_until_timestamp_seconds", MILLI, NULL},
     [STAT_uptime_ms] = {"uptime_seconds", MILLI, "The time since the node started."},
     [STAT_commit_p99_us] = {"recent_commit_p99_seconds", MICRO,
                             "The 99th percentile of the commits of the last one to two minutes, or "

@@ -65,9 +65,9 @@ int kho_feed_open(struct kho *client, const char *collection, const struct kho_f
 {
     /* A feed that starts now could miss a write in doubt. The other cursors are all zero here. */
     assert_memory_equal(from, &(struct kho_feed_cursor){{0}}, sizeof *from);
-    library.first_round = !options->headers_only;
+    library.first_round = options->headers_only == FEED_KEY_SCAN;
     *ret_feed = (struct kho_feed *)&library;
-    return kho_scan_open(client, collection, 0, NULL);
+    return kho_key_scan_open(client, collection, 0, NULL);
 }
 
 static void first_page_cb(struct kho *client, int status, const struct kho_result *results,
@@ -112,8 +112,8 @@ int kho_set_actor(struct kho *client, const char *actor)
     return 0;
 }
 
-int kho_scan_open(struct kho *client, const char *collection, size_t memory_max,
-                  struct kho_scan **ret_scan)
+int kho_key_scan_open(struct kho *client, const char *collection, size_t memory_max,
+                      struct kho_scan **ret_scan)
 {
     (void)client, (void)memory_max, (void)ret_scan;
     assert_string_equal(library.actor, KHO_ACTOR_EXPIRY);
