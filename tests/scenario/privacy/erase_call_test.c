@@ -602,11 +602,20 @@ static void a_late_key_of_a_node_that_has_left_is_found(void **state)
         snprintf(group, sizeof group, "7%d", i);
         snprintf(key, sizeof key, "%s/late", group);
     }
+    const struct map *map = client_map(s->client->client);
+    const unsigned other = map_is_replica(map, raw_partition(s->cluster, group), 3, 0) ? 0 : 1;
     node_kill(leaving);
     assert_int_equal(change_node(KHO_NODE_DRAIN, NULL), 0);
     assert_int_equal(erase(officer, group, KHO_ERASE_GROUPS | KHO_ERASE_ACCEPT_ABSENT), 0);
     assert_int_equal(receipt->key_count, 0);
     bring_back(3);
+
+    /* The record was never acknowledged, so the other two replicas could overrule it if they
+     * responded first. Without one of them, a read must spread it. */
+    reach(s, s->client->index, 0xFu & ~(1u << other));
+    story_expect(s, key, "late");
+    reach(s, s->client->index, 0xFu);
+    story_run_ms(s, 5000);
     rebalance();
     story_expect(s, key, "late");
     assert_int_equal(change_node(KHO_NODE_REMOVE, NULL), 0);
