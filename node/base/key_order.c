@@ -23,14 +23,16 @@ enum {
     NODE_OVERHEAD = 48,   /* the struct, and what malloc() adds on average */
     FINGERPRINT_BYTES = 9
 };
-static const uint64_t BYTES_MIN = 8u << 20, IDLE_NS = MINUTE_NS;
+static const uint64_t BYTES_MIN = 8u << 20, IDLE_NS = MINUTE_NS, LIFE_NS = 60 * MINUTE_NS;
 
 struct key_order {
     struct queue link;
     struct key_order *next; /* in its chain */
     struct queue users;
     bool retired;
-    uint64_t used_ns; /* when it became idle */
+    bool worn_out;          /* it gets no further users */
+    uint64_t first_used_ns; /* when its first user left, or UINT64_MAX */
+    uint64_t used_ns;       /* when it became idle */
     uint64_t bytes;
 
     struct key_order_group group; /* its name points to `name` */
@@ -239,6 +241,8 @@ static bool order_serves(const struct key_order *order, const struct key_order_g
 {
     const struct key_order_group *own = &order->group;
     const struct key_node *ahead = order->bounds[ahead_of(range)];
+    if (order->worn_out)
+        return false;
     return own->collection == group->collection && own->heads_only == group->heads_only &&
            kho_bytes_equal(own->name, own->name_len, group->name, group->name_len) &&
            order->by_parts == (range->sort == KEY_SORT_PARTS) &&
@@ -262,6 +266,7 @@ static int order_create(struct shard_env *env, const struct key_order_group *gro
 
     struct key_order **chain = chain_of(orders, group->partition, group->first_high);
     *order = (struct key_order){.next = *chain,
+                                .first_used_ns = UINT64_MAX,
                                 .group = *group,
                                 .by_parts = range->sort == KEY_SORT_PARTS,
                                 .part_collection = range->part_collection,
@@ -316,6 +321,10 @@ void key_order_release(struct shard_env *env, struct key_order_user *user, uint3
         return;
     queue_remove(&user->link);
     user->order = NULL;
+
+    /* A purged key leaves an order only if a page reaches it, and it may have been erased. */
+    order->first_used_ns = kho_min(order->first_used_ns, mono_ns);
+    order->worn_out = mono_ns - order->first_used_ns >= LIFE_NS;
     if (!queue_empty(&order->users))
         return;
 
@@ -458,16 +467,19 @@ bool key_orders_shrink(struct shard_env *env)
            orders_free_step(env, NULL);
 }
 
+uint64_t key_orders_deadline(const struct shard_env *env, uint64_t mono_ns)
+{
+    if (env->key_orders == NULL || queue_empty(&env->key_orders->idle))
+        return UINT64_MAX;
+    const struct key_order *oldest = order_at(env->key_orders->idle.next);
+    return oldest->retired ? mono_ns : kho_max(oldest->used_ns + IDLE_NS, mono_ns);
+}
+
 void key_orders_expire(struct shard_env *env, uint64_t mono_ns)
 {
-    struct key_orders *orders = env->key_orders;
-    for (unsigned steps = 0; orders != NULL && steps < FREE_STEPS && !queue_empty(&orders->idle);
-         steps++) {
-        struct key_order *oldest = order_at(orders->idle.next);
-        if (!oldest->retired && mono_ns < oldest->used_ns + IDLE_NS)
-            break;
-        (void)order_free_step(env, oldest);
-    }
+    for (unsigned steps = 0; steps < FREE_STEPS && key_orders_deadline(env, mono_ns) == mono_ns;
+         steps++)
+        (void)order_free_step(env, order_at(env->key_orders->idle.next));
 }
 
 void key_orders_destroy(struct shard_env *env)

@@ -12,7 +12,8 @@
  * - If that is too little, an order keeps a *window*: all keys between two bounds, around the start
  *   of the latest page. The group is then read once per window.
  * - A request pins nothing. Its order may shrink or be taken away in any call of this module.
- * - An order is freed once it has been unused for a minute.
+ * - An order is freed once it has been unused for a minute. After an hour, it gets no further
+ *   users, so that the keys of purged records do not stay in memory.
  *
  * No call takes more than logarithmic time per key that it adds or frees, and it frees few. */
 #ifndef KHO_NODE_BASE_KEY_ORDER_H
@@ -86,6 +87,8 @@ void key_orders_note_write(struct shard_env *env, uint32_t collection, uint32_t 
 uint64_t key_orders_bytes(const struct shard_env *env);
 /* Frees some memory for the index. Returns false if the orders keep what they have. */
 bool key_orders_shrink(struct shard_env *env);
+/* Returns the time from `mono_ns` on at which key_orders_expire() has work, or UINT64_MAX. */
+uint64_t key_orders_deadline(const struct shard_env *env, uint64_t mono_ns);
 /* Frees some keys of the orders that have been unused for too long. */
 void key_orders_expire(struct shard_env *env, uint64_t mono_ns);
 /* Frees all orders, without touching their users. */

@@ -132,8 +132,34 @@ static void test_writes_and_expiry(void **state)
     assert_int_equal(unread.high, 6);
 
     key_order_release(&env, &user, 0, 0);
+    assert_int_equal(key_orders_deadline(&env, 0), MINUTE_NS);
     key_orders_expire(&env, MINUTE_NS);
     assert_int_equal(key_orders_bytes(&env), 0);
+    assert_int_equal(key_orders_deadline(&env, MINUTE_NS), UINT64_MAX);
+    key_orders_destroy(&env);
+}
+
+/* An order that is never idle for a minute still loses its keys after an hour. */
+static void test_busy_order_ends(void **state)
+{
+    (void)state;
+    const struct key_order_group group = group_of("a");
+    const struct key_range all = {.sort = KEY_SORT_ASCENDING};
+    struct key_order_user user = {};
+    struct shard_env env;
+    env_init(&env, 96 << 20, 1);
+    assert_int_equal(key_order_acquire(&env, &group, &all, false, &user), 0);
+    for (unsigned step = KEYS - 1000; step < KEYS; step++)
+        scan_step(&env, &user, step);
+
+    for (uint64_t now_ns = 0; now_ns <= 62 * MINUTE_NS; now_ns += MINUTE_NS / 2) {
+        key_order_release(&env, &user, 0, now_ns);
+        while (key_orders_deadline(&env, now_ns) == now_ns)
+            key_orders_expire(&env, now_ns);
+        assert_int_equal(key_order_acquire(&env, &group, &all, false, &user), 0);
+        assert_int_equal(key_order_scan(user.order)->complete, now_ns < 60 * MINUTE_NS);
+    }
+    assert_true(key_orders_bytes(&env) < 10 * KEY_LEN);
     key_orders_destroy(&env);
 }
 
@@ -143,6 +169,7 @@ int main(void)
         cmocka_unit_test(test_windows),
         cmocka_unit_test(test_fair_shares),
         cmocka_unit_test(test_writes_and_expiry),
+        cmocka_unit_test(test_busy_order_ends),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
