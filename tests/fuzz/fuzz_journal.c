@@ -36,8 +36,10 @@ static bool check(const uint8_t *bytes, size_t len)
     struct catalog_entry entries[POINTS];
     struct inventory_point points[POINTS];
     struct ops_error error;
-    for (unsigned i = 0; i < POINTS; i++)
+    for (unsigned i = 0; i < POINTS; i++) {
+        entries[i] = (struct catalog_entry){.number = i + 1, .first_number = i + 1};
         points[i] = (struct inventory_point){.header.id = POINT_ID_FIRST + i};
+    }
     struct restore_plan plan = {.options = &(struct restore_options){.collection = NULL},
                                 .inventory = {.catalog.entries = entries, .points = points}};
     struct restore_item item = {.name = "people",
@@ -57,6 +59,16 @@ static bool check(const uint8_t *bytes, size_t len)
     item.copied = (struct restore_position){0};
     KHO_ASSERT(restore_journal_read(&plan, &item, COLLECTION_ID, &error) == 0);
     KHO_ASSERT(item.copied.point == copied.point && item.copied.blocks == copied.blocks);
+
+    /* Once the chain's incremental points are merged, no block of them may be skipped too early. */
+    const bool is_finished = copied.point == item.chain.last && copied.blocks == UINT64_MAX;
+    entries[2].number = item.chain.last->number;
+    points[2] = points[POINTS - 2];
+    item.chain.last = &entries[2];
+    KHO_ASSERT(restore_journal_read(&plan, &item, COLLECTION_ID, &error) == 0);
+    const bool in_full = copied.point == item.chain.first;
+    KHO_ASSERT(item.copied.point == (in_full ? item.chain.first : item.chain.last));
+    KHO_ASSERT(item.copied.blocks == (in_full || is_finished ? copied.blocks : 0));
     return true;
 }
 

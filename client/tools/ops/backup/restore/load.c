@@ -396,18 +396,6 @@ static bool is_trial(const struct restore_options *options)
            strcmp(options->name, options->collection) != 0;
 }
 
-/* The journal counts the chain's points, of which some may have been merged since. The position is
- * then moved back to the earliest point that this count can have meant. */
-static struct restore_position position_before_merging(const struct point_chain *chain,
-                                                       struct restore_position position)
-{
-    const uint32_t number = chain->first->number + (uint32_t)(position.point - chain->first);
-    const struct catalog_entry *entry = chain->first;
-    while (entry->number < number)
-        entry++;
-    return position.point->number == number ? position : (struct restore_position){.point = entry};
-}
-
 int load_chain(struct restore_plan *plan, struct restore_item *item, struct ops_error *error)
 {
     const struct point_chain *chain = &item->chain;
@@ -425,7 +413,7 @@ int load_chain(struct restore_plan *plan, struct restore_item *item, struct ops_
 
     /* The journal must name the end of this chain before the copy gets any of its records. */
     if (item->copied.point != NULL) {
-        load.start = item->copied = position_before_merging(chain, item->copied);
+        load.start = item->copied;
         rc = restore_journal_write(plan, item, item->copied, error);
     }
     load.read.point = load.start.point;

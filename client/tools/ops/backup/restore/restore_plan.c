@@ -59,7 +59,8 @@ struct kho_map restore_head_map(const struct restore_plan *plan, const struct in
 
 /* --- The journal ------------------------------------------------------------------------------ */
 
-/* "until" is the id of the chain's last point, plus the times of --at and --trust-until. */
+/* "until" is the id of the chain's last point, plus the times of --at and --trust-until. "point"
+ * is how far the number of the position's point is above that of the chain's full point. */
 #define JOURNAL_FORMAT "collection %" PRIx32 " until %" PRIx64 " point %" PRIu32 " blocks %" PRIu64
 
 /* Returns the field "until" for a chain of the item that ends with the point `last`. */
@@ -82,6 +83,20 @@ static int journal_call(struct restore_plan *plan, const struct restore_item *it
                                         .items = &record,
                                         .count = 1};
     return remote_call(&plan->remote, request, ret_completion);
+}
+
+/* Sets the item's position to the point with this number, which the chain has. Pruning may have
+ * merged that point with others since, so an unfinished merged point begins again. */
+static void journal_locate(struct restore_item *item, uint32_t number)
+{
+    const struct catalog_entry *entry = item->chain.first;
+    while (entry->number < number)
+        entry++;
+
+    const bool is_finished = entry->number == number && item->copied.blocks == UINT64_MAX;
+    item->copied.point = entry;
+    if (entry->first_number < entry->number && !is_finished)
+        item->copied.blocks = 0;
 }
 
 int restore_journal_read(struct restore_plan *plan, struct restore_item *item, uint32_t id,
@@ -109,8 +124,8 @@ int restore_journal_read(struct restore_plan *plan, struct restore_item *item, u
          end++) {
         const struct point *header = &inventory_point(&plan->inventory, end)->header;
         bool was_last = journal_until(plan, item, header) == until;
-        if (was_last && point <= (uint64_t)(end - item->chain.first))
-            item->copied.point = item->chain.first + point;
+        if (was_last && point <= end->number - item->chain.first->number)
+            journal_locate(item, item->chain.first->number + point);
     }
 
     free(text);
@@ -125,7 +140,7 @@ int restore_journal_write(struct restore_plan *plan, struct restore_item *item,
 {
     char *text =
         ops_format(JOURNAL_FORMAT, item->settings.id, journal_until(plan, item, &item->chain.point),
-                   (uint32_t)(copied.point - item->chain.first), copied.blocks);
+                   copied.point->number - item->chain.first->number, copied.blocks);
 
     unsigned failures = 0;
     int rc;
