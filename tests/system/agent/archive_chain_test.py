@@ -8,7 +8,7 @@ import types
 
 import raw_objects
 from copies import check_equal, load, records
-from harness import KHO, path, run, say
+from harness import KHO, moment, path, run, say
 from restarts_test import HOUR, clock, cluster, first_event, start  # noqa: F401 (fixtures)
 
 BACKUP = "backup", "--key-file", "keys"
@@ -79,6 +79,8 @@ def test_old_points_are_merged(clock, cluster):
     run(KHO, "key", "add", "keys")
     with connect(cluster) as client:
         for number in range(66):
+            if number == 40:
+                before_k40 = moment()
             client.put("records", "k%d" % number, os.urandom(20000))
             cluster.kho("backup", "create", *BACKUP)
     shutil.copytree(path("backup"), path("before"))
@@ -87,6 +89,22 @@ def test_old_points_are_merged(clock, cluster):
     cluster.kho("backup", "create", *BACKUP)
 
     merged = ["records.000001.full", "records.000002-000066.incremental", "records.000067.incremental"]
+    cluster.kho("backup", "prune", *BACKUP, "--retention", "1d")
+    assert files("records.*l") == merged
+
+    say("a time within the merged point still selects its earlier writes")
+    cluster.kho("restore", *BACKUP, "records", "--as", "earlier", "--at", before_k40)
+    assert sorted(cluster.kho("ls", "earlier", "--keys").out.split()) == sorted(b"k%d" % number for number in range(40))
+
+    say("a damaged merged point gives way to its points, if they are still there")
+    for file in glob.glob(path("before", "records.*.incremental")):
+        shutil.copy(file, path("backup"))
+    with open(path("backup", merged[1]), "r+b") as file:
+        file.seek(-30, os.SEEK_END)
+        file.write(bytes(8))
+    cluster.kho("backup", "prune", *BACKUP, "--retention", "1d", expect=5)
+    assert len(files("records.*l")) == 67
+    cluster.kho("backup", "verify", *BACKUP)
     cluster.kho("backup", "prune", *BACKUP, "--retention", "1d")
     assert files("records.*l") == merged
 

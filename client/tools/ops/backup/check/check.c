@@ -367,8 +367,15 @@ static void remove_merged(struct check *check, const struct catalog *catalog,
     int rc = point_check_linked(reading, catalog, &failure);
     if (rc != KHO_ECANCELED)
         (void)was_read(check, rc, &failure);
-    if (rc != 0)
+
+    /* A damaged merged point would break a chain that is whole without it. */
+    const char *merged_path = merged->path;
+    if (rc == KHO_ECHECKSUM && count == merged->number - merged->first_number + 1u) {
+        paths = &merged_path;
+        count = 1;
+    } else if (rc != 0) {
         return;
+    }
 
     /* A backup that listed the directory meanwhile could miss both the old names and the new one.
      * If one is running, the points simply stay until the next pruning. */
