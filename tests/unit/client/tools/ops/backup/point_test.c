@@ -180,14 +180,16 @@ static void test_other_format(void **state)
     free(file.bytes);
 }
 
-/* A point follows only the point whose id, number and cursor it continues. */
+/* A point follows only an earlier one whose id and cursor it continues. A merged point skips
+ * numbers. */
 static void test_follows(void **state)
 {
     const struct point previous = {.id = 76, .number = 3, .to = HEADER.from};
     (void)state;
     assert_true(point_follows(&HEADER, &previous));
     assert_false(point_follows(&HEADER, &(struct point){.id = 1, .number = 3, .to = HEADER.from}));
-    assert_false(point_follows(&HEADER, &(struct point){.id = 76, .number = 2, .to = HEADER.from}));
+    assert_true(point_follows(&HEADER, &(struct point){.id = 76, .number = 2, .to = HEADER.from}));
+    assert_false(point_follows(&HEADER, &(struct point){.id = 76, .number = 4, .to = HEADER.from}));
     assert_false(point_follows(&HEADER, &(struct point){.id = 76, .number = 3}));
 }
 

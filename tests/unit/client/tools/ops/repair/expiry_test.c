@@ -8,6 +8,7 @@
 #include <internal/base/base.h>
 
 #include <internal/api/audit.h>
+#include <internal/api/key_scan.h>
 
 enum { NOW_S = 1000, RETENTION_S = 100, PAGES = 2 };
 
