@@ -11,6 +11,7 @@
 #include "tests/fuzz/lib/fuzz.h"
 
 #include <internal/proto/key_range.h>
+#include <internal/proto/superseded.h>
 #include <lz4.h>
 
 #include "tests/lib/node/server_rig.h"
@@ -273,6 +274,18 @@ static size_t seed_write(uint8_t *to, uint8_t type, uint8_t flags)
     return seed_frame(to, &f, type, flags);
 }
 
+/* A WRITE of a single put, and then of a run of three. */
+static size_t seed_run(uint8_t *to)
+{
+    static struct serving_frame f;
+    frame_begin(&f);
+    frame_add_record(&f, 1, "a/b", 100, "value", 5);
+    for (int i = 0; i < 2; i++)
+        memset(frame_add(&f, SUPERSEDED_SIZE), 0, SUPERSEDED_SIZE);
+    frame_add_record(&f, 1, "key-1", 100, "value", 5);
+    return seed_frame(to, &f, WIRE_WRITE, 0);
+}
+
 static size_t seed_blocks(uint8_t *to)
 {
     static struct serving_frame f;
@@ -500,6 +513,8 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
     case 28:
     case 29:
         return seed_range(to, (enum key_sort)(KEY_SORT_ASCENDING + n - 27));
+    case 30:
+        return seed_run(to);
     default:
         return 0;
     }
