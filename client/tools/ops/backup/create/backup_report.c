@@ -50,7 +50,7 @@ static struct run_record check_record(struct remote *remote,
     record.started_at_ms = wall_clock_ms();
     record.rotation_ms = result->rotation_ms;
     if (result->finding_count > 1)
-        snprintf(record.subject, sizeof record.subject, "%s and %zu more", finding->subject,
+        snprintf(record.subject, sizeof record.subject, "%.96s and %zu more", finding->subject,
                  result->finding_count - 1);
     else if (finding->kind != BACKUP_INCOMPLETE)
         snprintf(record.subject, sizeof record.subject, "%s", finding->subject);
