@@ -30,7 +30,7 @@ SMALL_FILE_MAX = 64 * 1024
 MODIFIERS = {"in", "cluster", "deadline_ms", "cancel_ms", "other_value", "retry_on", "error",
              "mentions", "status", "value", "holds", "version", "newer_than", "save", "if", "expires",
              "group", "order", "range", "limit", "deleted", "with", "once", "as", "certs", "part", "state"}
-SETTINGS = [-1, 0, 0, 0, 0]  # for the arguments that `create` leaves out
+SETTINGS = [-1, 0, 0, 0, 0, 0]  # for the arguments that `create` leaves out
 IN_DOUBT = ("EINDOUBT", "EUNDECIDABLE")
 VERSION = re.compile(r"[1-9]\d*-[0-9a-f]{8}")
 

@@ -263,6 +263,7 @@ static void run_create(void)
     settings.expiry = (int)read_number();
     settings.retention_s = (uint32_t)read_number();
     settings.keep_deletes_s = (uint32_t)read_number();
+    settings.locked_for_s = (uint64_t)read_number();
     /* A request cannot express a separator that is no byte. */
     int status = separator < -1 || separator > UINT8_MAX ? -EINVAL : call(settings, NULL);
     print_final(status, kho_blocking_detail());
@@ -485,8 +486,9 @@ static void run_collections(void)
         const struct kho_collection_info *collection = &completion.collections[i];
         fputs("collection", stdout);
         print_bytes(collection->name, strlen(collection->name));
-        printf(" %d %u %d %" PRIu32 " %" PRIu32 "\n", collection->separator, collection->replicas,
-               collection->expiry, collection->retention_s, collection->keep_deletes_s);
+        printf(" %d %u %d %" PRIu32 " %" PRIu32 " %" PRIu64 "\n", collection->separator,
+               collection->replicas, collection->expiry, collection->retention_s,
+               collection->keep_deletes_s, collection->locked_for_s);
     }
     print_final(status, kho_blocking_detail());
     kho_completions_release(&completion, 1);

@@ -138,7 +138,7 @@ final class Driver {
                     "collection " + hex(name.getBytes(UTF_8)) + " "
                             + settings.separator().orElse(-1) + " " + settings.replicas()
                             + (settings.hasExpiry() ? " 1 " : " 0 ") + settings.retention().getSeconds()
-                            + " " + settings.keepDeletes().getSeconds()));
+                            + " " + settings.keepDeletes().getSeconds() + " " + settings.lockedFor().getSeconds()));
             case "counters" -> client().counters().forEach((name, value) -> out.println(
                     "counter " + name + " " + Long.toUnsignedString(value)));
             default -> throw new IllegalStateException("unknown command '" + w[0] + "'");
@@ -177,7 +177,8 @@ final class Driver {
                 .withReplicas(Integer.parseInt(w[3]))
                 .withExpiry(w[4].equals("1"))
                 .withRetention(Duration.ofSeconds(Long.parseLong(w[5])))
-                .withKeepDeletes(Duration.ofSeconds(Long.parseLong(w[6])));
+                .withKeepDeletes(Duration.ofSeconds(Long.parseLong(w[6])))
+                .withLockedFor(Duration.ofSeconds(Long.parseLong(w[7])));
         int separator = Integer.parseInt(w[2]);
         client().createCollection(
                 text(w[1]), separator == -1 ? settings : settings.withSeparator(separator));

@@ -113,7 +113,7 @@ class Driver:
         self.named_actor = decode(actor).decode()
 
     async def create(self, collection, separator, replicas, *rest):
-        expiry, retention, keep_deletes = map(int, rest)
+        expiry, retention, keep_deletes, locked_for = map(int, rest)
         await self.call(
             "create_collection",
             decode(collection).decode(),
@@ -122,6 +122,7 @@ class Driver:
             expiry=bool(expiry),
             retention=retention or None,
             keep_deletes=keep_deletes or None,
+            locked_for=locked_for or None,
         )
 
     async def single(self, command, collection, *fields):
@@ -239,7 +240,7 @@ class Driver:
             name = encode(found.name.encode())
             print("collection", name, separator, found.replicas,
                   int(found.expiry), found.retention or 0,
-                  found.keep_deletes or 0)
+                  found.keep_deletes or 0, found.locked_for or 0)
 
     async def counters(self):
         for name, value in (await self.call("counters")).items():

@@ -107,7 +107,8 @@ func (d *driver) run(fields []string) error {
 			}
 			fmt.Fprintln(d.out, "collection", encode([]byte(collection.Name)), separator,
 				collection.Replicas, expiry,
-				int64(collection.Retention/time.Second), int64(collection.KeepDeletes/time.Second))
+				int64(collection.Retention/time.Second), int64(collection.KeepDeletes/time.Second),
+				int64(collection.LockedFor/time.Second))
 		}
 		return err
 	case "counters":
@@ -125,7 +126,8 @@ func (d *driver) runOnCollection(ctx context.Context, command, collection string
 	switch command {
 	case "create":
 		settings := kho.Collection{Name: collection, Replicas: number(args[1]), Expiry: args[2] == "1",
-			Retention: 1000 * milliseconds(args[3]), KeepDeletes: 1000 * milliseconds(args[4])}
+			Retention: 1000 * milliseconds(args[3]), KeepDeletes: 1000 * milliseconds(args[4]),
+			LockedFor: 1000 * milliseconds(args[5])}
 		if separator := number(args[0]); separator > 255 {
 			settings.Separator = string(rune(separator)) // It has several bytes, and is invalid.
 		} else if separator >= 0 {
