@@ -352,6 +352,7 @@ static int next_init(struct next *next, const struct backup *backup,
         (struct next){.point = point_begin(backup, collection->name), .due = true, .renew = true};
     point->collection_id = collection->id;
     point->kind = collection->kind;
+    point->locked = collection->locked_for_s != 0;
     point->dataset = collection->dataset;
 
     if (last == NULL)

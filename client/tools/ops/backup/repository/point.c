@@ -18,6 +18,7 @@
 
 enum {
     POINT_FORMAT = 5,
+    POINT_FORMAT_LOCKED = 6,
     CHECKSUM_AT = POINT_HEADER - 8,
     RECORD_HEADER = 24,
     BLOCK_FULL = 256 << 10, /* a block ends with the record that reaches this size */
@@ -71,7 +72,7 @@ static void header_encode(const struct point *point, uint8_t to[POINT_HEADER])
     uint64_t took_ms = point->ended_ms - kho_min(point->started_ms, point->ended_ms);
     memset(to, 0, POINT_HEADER);
     kho_store32(to, POINT_MAGIC);
-    kho_store32(to + 4, POINT_FORMAT);
+    kho_store32(to + 4, point->locked ? POINT_FORMAT_LOCKED : POINT_FORMAT);
     kho_store64(to + 8, point->id);
     kho_store64(to + 16, point->parent);
     kho_store32(to + 24, point->number);
@@ -108,6 +109,7 @@ static bool header_decode(const uint8_t from[POINT_HEADER], struct point *point)
         .collection_id = kho_load32(from + 28),
         .kind = from[112],
         .lanes = from[113],
+        .locked = kho_load32(from + 4) == POINT_FORMAT_LOCKED,
         .pieces = kho_load16(from + 114),
         .dataset = kho_load64(from + 120),
         .started_ms = kho_load64(from + 128),
@@ -335,7 +337,7 @@ int point_reader_init(struct point_reader *reader, FILE *in, uint64_t size)
         return damaged(reader, "the file does not start like a backup point");
     if (kho_load64(header + CHECKSUM_AT) != XXH3_64bits(header, CHECKSUM_AT))
         return damaged(reader, "the header does not match its checksum");
-    if (kho_load32(header + 4) != POINT_FORMAT) {
+    if (kho_load32(header + 4) != POINT_FORMAT && kho_load32(header + 4) != POINT_FORMAT_LOCKED) {
         reader->problem =
             "the file has another format version; use the version of kho that wrote it";
         return KHO_EVERSION;

@@ -8,8 +8,9 @@
  *
  *   off len header
  *     0   4 magic           "khoB"
- *     4   4 format          5. A reader refuses any other format. Later formats keep the size of
- *                           the header and the place of its checksum
+ *     4   4 format          5, or 6 if the collection is locked, so that no release restores it
+ *                           without its lock. A reader refuses any other format. Later formats keep
+ *                           the size of the header and the place of its checksum
  *     8   8 id              random; never zero
  *    16   8 parent          the id of the previous point, or zero in a full point
  *    24   4 number          counts the collection's points in the directory, from 1
@@ -78,6 +79,7 @@ struct point {
     uint32_t collection_id;
     uint8_t kind; /* enum kho_collection_kind */
     uint8_t lanes;
+    bool locked; /* the collection has a lock (R20) */
     uint64_t dataset;
     uint64_t started_ms, ended_ms, records, size;
     struct kho_feed_cursor from, to;

@@ -172,7 +172,7 @@ static void test_other_format(void **state)
 {
     struct point_buffer file = write_file(SMALL, 3, 3);
     (void)state;
-    for (uint8_t format = 4; format <= 6; format += 2) {
+    for (uint8_t format = 4; format <= 7; format += 3) {
         file.bytes[4] = format;
         kho_store64(file.bytes + POINT_HEADER - 8, XXH3_64bits(file.bytes, POINT_HEADER - 8));
         assert_int_equal(read_file(file.bytes, file.len, SMALL, 3), KHO_EVERSION);
