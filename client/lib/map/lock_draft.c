@@ -39,7 +39,9 @@ static int collection_finish(const struct map_update_parts *parts,
         after->replicas < kho_min(LOCKED_REPLICAS_MIN, parts->parts.replicas))
         return KHO_ELOCKED;
 
-    const bool is_set = was_in_use && after->locked_for_s != before->locked_for_s;
+    /* A restore or a mirror only passes a lock on, and creates no collection in use. */
+    const bool is_set =
+        before->id == 0 || (was_in_use && after->locked_for_s != before->locked_for_s);
     after->pinned |=
         after->state == KHO_COLLECTION_LIVE && (family_is_root(after->dataset) || is_set);
     return 0;

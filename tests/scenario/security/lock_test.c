@@ -25,7 +25,7 @@ static int vault_set(struct kho_collection_info settings, unsigned which)
     return status;
 }
 
-static void vault_begin(bool objects)
+static void vault_begin_with(bool objects, uint32_t locked_for_s)
 {
     struct cluster_options options = secured(KHO_SECURITY_ENFORCED);
     struct call_result call = {0};
@@ -33,7 +33,7 @@ static void vault_begin(bool objects)
     options.shards = 1;
     s = story_begin(&options, 5);
     const struct kho_collection_info settings = {
-        .name = VAULT, .separator = '/', .objects = objects, .locked_for_s = LOCK_S};
+        .name = VAULT, .separator = '/', .objects = objects, .locked_for_s = locked_for_s};
     assert_int_equal(wait_status(s->client, &call,
                                  submit_collection_create_with(&call, s->client, &settings, 0)),
                      0);
@@ -47,6 +47,11 @@ static void vault_begin(bool objects)
     sim_client_restart_as(tax, &tax_keys.crypto);
     client_allow_objects(tax->client, objects);
     client_allow_objects(s->client->client, objects);
+}
+
+static void vault_begin(bool objects)
+{
+    vault_begin_with(objects, LOCK_S);
 }
 
 /* Puts a value, or deletes the key if `value` is NULL. The result's pointers are not valid. */
@@ -333,6 +338,36 @@ static void racing_creators_end_with_one_value(void **state)
     story_end(s);
 }
 
+/* The writer has the map from before the lock, so its puts form a run. Only the first may win. */
+static void a_lock_ends_a_waiting_run(void **state)
+{
+    enum { PUTS = 5 };
+    (void)state;
+    for (unsigned per_call = 1; per_call <= PUTS; per_call += PUTS - 1) {
+        struct kho_item items[PUTS];
+        struct call_result calls[PUTS] = {};
+        vault_begin_with(false, 0);
+        assert_int_equal(write_by(tax, "other", "value").status, 0);
+        assert_int_equal(
+            vault_set((struct kho_collection_info){.locked_for_s = LOCK_S}, KHO_SET_LOCK), 0);
+        assert_false(client_map(tax->client)->has_locks);
+
+        for (unsigned i = 0; i < PUTS; i++)
+            items[i] = (struct kho_item){"k", 1, &"ABCDE"[i], .value_len = 1};
+        for (unsigned i = 0; i < PUTS; i += per_call)
+            assert_int_equal(
+                submit_records(&calls[i], tax, CLIENT_PUT, VAULT, &items[i], per_call, 10000), 0);
+        for (unsigned i = 0; i < PUTS; i += per_call) {
+            assert_true(call_result_wait(&calls[i], tax, 60 * SIM_S));
+            for (unsigned k = 0; k < per_call; k++)
+                assert_int_equal(calls[i].results[k].status, i + k == 0 ? 0 : KHO_ELOCKED);
+            call_result_fini(&calls[i]);
+        }
+        expect(tax, "k", "A");
+        story_end(s);
+    }
+}
+
 /* --- Time ------------------------------------------------------------------------------------- */
 
 static void one_wrong_clock_ends_no_lock(void **state)
@@ -403,6 +438,18 @@ static void a_rewrite_keeps_the_end_of_the_lock(void **state)
     "0123456789abcdef"
 #define CHUNK MARKER "pp01234567iiii"
 
+/* Erases a key as an admin's tools do for an entry of the ledger. */
+static int apply_entry(const char *key)
+{
+    struct call_result call = {0};
+    const struct kho_item item = {.key = key,
+                                  .key_len = strlen(key),
+                                  .condition = KHO_IF_NEWER,
+                                  .version = {record_of(key, NULL).version.counter}};
+    const struct kho_erasure erasure = {.collection = VAULT, .items = &item, .count = 1};
+    return wait_status(s->client, &call, submit_erase(&call, s->client, &erasure, 10000));
+}
+
 static void only_markers_and_parts_are_unlocked(void **state)
 {
     (void)state;
@@ -424,6 +471,7 @@ static void only_markers_and_parts_are_unlocked(void **state)
     assert_int_equal(write_by(tax, "a", "khoO").status, 0);
     assert_int_equal(write_by(s->client, "a", NULL).status, KHO_ELOCKED);
     assert_int_equal(write_by(s->client, CHUNK, "other").status, KHO_ELOCKED);
+    assert_int_equal(apply_entry(CHUNK), KHO_ELOCKED);
     time_passes(LOCK_MS + 1000);
     assert_int_equal(write_by(tax, "a", NULL).status, 0);
     assert_int_equal(vouch_all(record_of(CHUNK, NULL)).count, 0);
@@ -502,6 +550,7 @@ int main(void)
         cmocka_unit_test(a_ballot_is_vouched_for_one_value),
         cmocka_unit_test(torn_writes_end_with_one_value),
         cmocka_unit_test(racing_creators_end_with_one_value),
+        cmocka_unit_test(a_lock_ends_a_waiting_run),
         cmocka_unit_test(one_wrong_clock_ends_no_lock),
         cmocka_unit_test(no_value_is_dated_back),
         cmocka_unit_test(a_rewrite_keeps_the_end_of_the_lock),

@@ -18,6 +18,12 @@ static bool is_running(const struct client *client, const struct key_op *key_op,
     return time_ms < lock_end_ms(key_op->call->lock, date);
 }
 
+/* Such a delete follows an entry that may be forged, and no look at the chunk's head. */
+static bool applies_ledger(const struct key_op *key_op)
+{
+    return key_op->call->is_erasure && key_op_condition(key_op).kind == KHO_IF_NEWER;
+}
+
 bool locked_needs_vouchers(const struct client *client, const struct key_op *key_op)
 {
     return key_op->call->lock.period_s != 0 && client_is_restricted(client) && !key_op->attested;
@@ -27,7 +33,8 @@ bool locked_applies(const struct client *client, const struct key_op *key_op)
 {
     if (key_op->call->lock.period_s == 0 || !kv_call_is_write(key_op->call))
         return false;
-    const bool sweeps = key_op->call->verb == CLIENT_DEL && !client_is_restricted(client);
+    const bool sweeps = key_op->call->verb == CLIENT_DEL && !client_is_restricted(client) &&
+                        !applies_ledger(key_op);
     return class_of(key_op) == LOCK_RECORD || (class_of(key_op) == LOCK_CHUNK && !sweeps);
 }
 
@@ -35,8 +42,14 @@ enum locked_verdict locked_judge(const struct client *client, const struct key_o
                                  struct kho_now now)
 {
     const struct record *stored = &key_op->record, *own = &writer_of(key_op)->own;
-    if (!locked_applies(client, key_op) ||
-        !is_running(client, key_op, lock_date_of(key_op->call->lock, stored), now))
+    if (!locked_applies(client, key_op))
+        return LOCKED_ALLOWED;
+
+    /* An erased object's chunks must not wait for the end of their longer lock. */
+    struct lock_date date = lock_date_of(key_op->call->lock, stored);
+    if (applies_ledger(key_op) && !client_is_restricted(client))
+        date.class = LOCK_RECORD;
+    if (!is_running(client, key_op, date, now))
         return LOCKED_ALLOWED;
 
     if (record_is_tombstone(own) || own->raw_len != stored->raw_len ||

@@ -778,6 +778,8 @@ struct applying {
     bool node_missing; /* some node has not accepted a recompaction */
     struct kho_collection_info settings; /* of the collection */
     uint64_t locked;                     /* the suppressed records that their lock keeps */
+    struct ledger_items chunks;          /* those whose lock depends on that of their head */
+    struct ledger spared;                /* serves as a set of keys or objects */
 };
 
 static void applying_add(struct applying *applying, const void *key, size_t key_len)
@@ -794,10 +796,73 @@ static void applying_visit(void *arg, const struct kho_result *record)
 {
     struct applying *applying = arg;
     KHO_ASSERT(is_suppressed(applying->ledger, record));
+    const struct kho_collection_info as_head = {.locked_for_s = applying->settings.locked_for_s};
     if (ledger_suppresses_in(applying->ledger, &applying->settings, record))
         applying_add(applying, record->key, record->key_len);
+    else if (ledger_suppresses_in(applying->ledger, &as_head, record))
+        items_add(&applying->chunks, record->key, record->key_len);
     else
         applying->locked++;
+}
+
+/* Spares the key or the object of a live record, unless the ledger erases that. */
+static void spare_visit(void *arg, const struct kho_result *record)
+{
+    struct applying *applying = arg;
+    if (!ledger_suppresses_in(applying->ledger, &applying->settings, record))
+        ledger_add_above(&applying->spared, record->key, record->key_len, record->version,
+                         applying->settings.objects &&
+                             object_key_is_head(record->key, record->key_len));
+}
+
+/* Adds the keys of a locked collection to those to erase, unless they or their heads have a record
+ * that must stay (R20). */
+static int applying_add_unlocked(struct applying *applying, const struct ledger_items *keys,
+                                 struct connection *connection, const char *name)
+{
+    struct ledger_items deciding = {0};
+    for (const struct kho_item *one = keys->items; one < keys->items + keys->count; one++)
+        items_add(&deciding, one->key,
+                  applying->settings.objects ? object_key_name_len(one->key, one->key_len)
+                                             : one->key_len);
+    const int status = walk_keys(walk_for(applying->ledger, spare_visit, applying), connection,
+                                 name, deciding.items, deciding.count);
+
+    for (size_t i = 0; status == 0 && i < keys->count; i++) {
+        const struct kho_item *one = &keys->items[i];
+        if (!ledger_suppresses(&applying->spared, one->key, one->key_len, (struct kho_version){0}))
+            applying_add(applying, one->key, one->key_len);
+    }
+    items_fini(&deciding);
+    ledger_fini(&applying->spared);
+    return status;
+}
+
+/* Collects the keys of the suppressed records, and those in `located`, which may be NULL. It counts
+ * the former in *ret_live. */
+static int applying_collect(struct applying *applying, const struct ledger_items *located,
+                            struct connection *connection, const char *name, size_t *ret_live)
+{
+    struct walk walk = walk_for(applying->ledger, applying_visit, applying);
+    int status = 0;
+    walk.observer = applying->observer;
+    if (connection_has_collection(connection, name))
+        applying->settings = *connection_collection(connection, name);
+
+    if (located != NULL && applying->settings.locked_for_s != 0)
+        status = applying_add_unlocked(applying, located, connection, name);
+    else
+        for (size_t i = 0; located != NULL && i < located->count; i++)
+            applying_add(applying, located->items[i].key, located->items[i].key_len);
+    const size_t before = applying->keys.count;
+
+    if (status == 0)
+        status = walk_suppressed(applying->ledger, walk, connection, name);
+    if (status == 0 && applying->chunks.count > 0)
+        status = applying_add_unlocked(applying, &applying->chunks, connection, name);
+    items_fini(&applying->chunks);
+    *ret_live = applying->keys.count - before;
+    return status;
 }
 
 static int applying_receipt(int status, const struct kho_receipt *receipt, void *arg)
@@ -839,16 +904,13 @@ void ledger_mark_applied(struct ledger *ledger)
         ledger->slots[i].applied = true;
 }
 
-/* Erases the collected keys and those of all suppressed records, and frees them. */
-static int applying_run(struct applying *applying, struct connection *connection, const char *name,
-                        uint64_t *erased, struct ops_error *error)
+/* Erases the keys of all suppressed records, and those in `located`, which may be NULL. */
+static int applying_run(struct applying *applying, const struct ledger_items *located,
+                        struct connection *connection, const char *name, uint64_t *erased,
+                        struct ops_error *error)
 {
-    struct walk walk = walk_for(applying->ledger, applying_visit, applying);
-    size_t located = applying->keys.count;
-    walk.observer = applying->observer;
-    if (connection_has_collection(connection, name))
-        applying->settings = *connection_collection(connection, name);
-    int status = walk_suppressed(applying->ledger, walk, connection, name);
+    size_t live;
+    int status = applying_collect(applying, located, connection, name, &live);
     const bool has_keys = applying->keys.count > 0;
     if (applying->locked > 0)
         ops_warn(applying->observer,
@@ -871,10 +933,8 @@ static int applying_run(struct applying *applying, struct connection *connection
         status = status != 0 ? status : stored;
     }
 
-    /* The keys that were collected before the walk were located by their changes. Only those that
-     * the walk has added are known to have had live records. */
     if (status == 0 && erased != NULL)
-        *erased += applying->keys.count - located;
+        *erased += live;
     items_fini(&applying->keys);
     if (status != 0)
         return ops_fail(error, status, "cannot apply the ledger of erasures to '%s': %s", name,
@@ -889,7 +949,7 @@ int ledger_apply(struct ledger *ledger, struct connection *connection, const cha
                  const struct ops_observer *observer, uint64_t *erased, struct ops_error *error)
 {
     struct applying applying = {.ledger = ledger, .observer = observer};
-    int status = applying_run(&applying, connection, name, erased, error);
+    int status = applying_run(&applying, NULL, connection, name, erased, error);
     if (status == 0 && applying.node_missing)
         ops_warn(observer,
                  "warning: erased records of '%s' are deleted, but a node that is away or behind "
@@ -967,8 +1027,6 @@ int ledger_apply_new(struct ledger *ledger, struct connection *connection, const
     /* A copied deletion hides a value, but leaves it on the disk. So the located keys are erased
      * even if they have no live record. */
     const struct ledger_unlocated unlocated = ledger_locate(ledger, connection, name);
-    for (size_t i = 0; i < ledger->located.count; i++)
-        applying_add(&applying, ledger->located.items[i].key, ledger->located.items[i].key_len);
 
     /* The erasure of a group also has an entry for each key that it has deleted. A copy of objects
      * gets no deletions of chunks, so there the entries of the objects and groups decide. */
@@ -978,7 +1036,7 @@ int ledger_apply_new(struct ledger *ledger, struct connection *connection, const
                       : unlocated.keys == 0;
     ledger->located_only = all || (deletions_copied && enough);
 
-    int status = applying_run(&applying, connection, name, erased, error);
+    int status = applying_run(&applying, &ledger->located, connection, name, erased, error);
 
     /* The caller may apply the ledger to another collection next, which may have the keys that were
      * not located here. */

@@ -40,11 +40,14 @@ struct kho_result *session_filter(const struct page *page, const struct ledger *
 {
     const struct kho_collection_info *to =
         connection_collection(copy->remote->connection, copy->collection);
+
+    /* In a page, a chunk has the version of its head, and so the same lock. */
+    const struct kho_collection_info rules = {.locked_for_s = to != NULL ? to->locked_for_s : 0};
     const struct kho_completion *read = &page->completion;
     struct kho_result *records = ops_copy(read->records, read->count * sizeof *records);
     *ret_count = 0;
     for (const struct kho_result *one = read->records; one < read->records + read->count; one++)
-        if (one->deleted || !ledger_suppresses_in(ledger, to, one))
+        if (one->deleted || !ledger_suppresses_in(ledger, &rules, one))
             records[(*ret_count)++] = *one;
     return records;
 }

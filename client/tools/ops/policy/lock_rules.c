@@ -67,8 +67,8 @@ int lock_rules_check_name(const struct connection *connection,
         !lock_rules_find_pinned(connection, collection->name, &entry))
         return 0;
     return ops_fail(error, KHO_ELOCKED,
-                    "'%s' is locked, so it can be neither renamed nor replaced; give any other "
-                    "collection another name",
+                    "'%s' is locked, so it can be neither renamed nor replaced; drop it if it is "
+                    "empty, or give the other collection another name",
                     collection->name);
 }
 

@@ -13,6 +13,7 @@
 
 #include "client/lib/object/key.h"
 #include "client/tools/ops/backup/repository/review_mark.h"
+#include "client/tools/ops/backup/restore/erased.h"
 #include "client/tools/ops/backup/restore/restore_room.h"
 #include "client/tools/ops/base/memory.h"
 #include "client/tools/ops/cluster/audit_pacer.h"
@@ -38,6 +39,7 @@ struct load {
     struct restore_position start; /* what an earlier restore has copied */
     size_t blocks_wanted;          /* how many blocks in flight the size of the cluster calls for */
     struct ledger replaced; /* suppresses the objects that a later point replaces or deletes */
+    struct erased erased;
     struct lanes lanes;
     struct audit_pacer pacer; /* the supervisor polls it */
     _Atomic uint64_t unread;  /* the chain's records that no lane has taken yet */
@@ -203,7 +205,7 @@ static void leave_out_suppressed(struct loader *loader, struct point_block *bloc
     size_t kept = 0;
     for (size_t i = 0; i < block->count; i++) {
         const struct kho_result *record = &block->records[i];
-        if (ledger_suppresses_in(&load->item->ledger, &load->item->saved, record))
+        if (erased_has(&load->erased, record))
             loader->erased++;
         else if (!ledger_suppresses(&load->replaced, record->key, record->key_len, record->version))
             block->records[kept++] = *record;
@@ -433,7 +435,10 @@ int load_chain(struct restore_plan *plan, struct restore_item *item, struct ops_
     }
 
     if (rc == 0)
+        rc = erased_init(&load.erased, plan, item, error);
+    if (rc == 0)
         rc = run_lanes(&load, error);
+    erased_fini(&load.erased);
     catalog_file_close(&load.file);
     ledger_fini(&load.replaced);
     return rc;

@@ -15,6 +15,7 @@
 #include <internal/base/clock.h>
 #include <internal/base/family.h>
 #include <internal/base/mutation.h>
+#include <internal/base/period.h>
 
 #include "client/lib/object/head.h"
 #include "client/tools/ops/backup/create/recovery_point.h"
@@ -941,6 +942,27 @@ static int plan_rules(struct restore_plan *plan, uint64_t dataset, bool is_copy,
     return plan_holds(plan, head, dataset, dataset, error);
 }
 
+/* These settings belong to the name, so they stay as they are in a take-over. Only a longer lock
+ * comes with the records (R20). */
+static int keep_settings_of_name(struct restore_item *item,
+                                 const struct kho_collection_info *existing,
+                                 struct ops_error *error)
+{
+    struct kho_collection_info *settings = &item->settings;
+    if (period_ms(existing->locked_for_s) > period_ms(settings->locked_for_s))
+        settings->locked_for_s = existing->locked_for_s;
+    settings->retention_s = existing->retention_s;
+    settings->expiry = existing->expiry;
+
+    if (settings->retention_s == 0 ||
+        period_ms(settings->retention_s) >= period_ms(settings->locked_for_s))
+        return 0;
+    return ops_fail(error, KHO_ELOCKED,
+                    "the retention of '%s' is shorter than the lock of the saved records; lengthen "
+                    "it with 'kho collection set', or turn it off",
+                    item->name);
+}
+
 /* Plans the restore of a single collection, whose chain find_chain() has put into the first
  * item. */
 static int plan_collection(struct restore_plan *plan, struct ops_error *error)
@@ -1001,12 +1023,8 @@ static int plan_collection(struct restore_plan *plan, struct ops_error *error)
     else
         rc = plan_dropped(plan, item, error);
 
-    /* These settings belong to the name, so they stay as they are in a take-over. */
-    if (existing != NULL) {
-        item->settings.retention_s = existing->retention_s;
-        item->settings.locked_for_s = existing->locked_for_s;
-        item->settings.expiry = existing->expiry;
-    }
+    if (existing != NULL && rc == 0)
+        rc = keep_settings_of_name(item, existing, error);
 
     if (listed != NULL)
         warn_of_replaced(plan, head, listed);
