@@ -25,6 +25,34 @@ static void request_finish(struct client *client, struct request *request, int s
     request->end(client, request, status, now);
 }
 
+/* A connection may have died while it was idle, for example in a power cut of its node. Returns
+ * true if the request is then sent once more, so that a healthy node does not count as down. The
+ * owners of other requests retry by themselves, or turn to another replica. */
+static bool request_is_resendable(const struct request *request, const struct session *session)
+{
+    switch (request->type) {
+    case WIRE_STATUS:
+    case WIRE_DIGEST:
+    case WIRE_DAMAGE_MARKERS:
+    case WIRE_PRINCIPALS:
+    case WIRE_AUDIT:
+    case WIRE_LEASE:
+    case WIRE_FLUSH:
+        return true;
+    case WIRE_MAP:
+        return !session->endpoint->seed;
+    case WIRE_PROBE:
+        return request->count == 0;
+    case WIRE_MAP_PUSH:
+        /* The owner of a compare-and-swap must learn that its outcome is in doubt. Byte 16 is the
+         * header's `commit` field. */
+        return request->body_len >= WIRE_MAP_PUSH_HEADER &&
+               (request->body[16] == 0 || request->body[16] == KHO_PUSH_RELAY);
+    default:
+        return false;
+    }
+}
+
 void request_send_on(struct client *client, struct request *request, struct session *session,
                      struct kho_now now)
 {
@@ -34,11 +62,7 @@ void request_send_on(struct client *client, struct request *request, struct sess
     request->session = session;
     request->sent = false;
     request->deferred_until_ns = 0;
-    /* These read-only requests ask for a node's state. If an old connection turns out to be broken,
-     * they are sent once more on a new one, so that a healthy node is not reported as down. */
-    request->may_resend = request->type == WIRE_STATUS || request->type == WIRE_DIGEST ||
-                          request->type == WIRE_DAMAGE_MARKERS ||
-                          (request->type == WIRE_MAP && !session->endpoint->seed);
+    request->may_resend = request_is_resendable(request, session);
 
     session->pending_deadline_ns = kho_min(session->pending_deadline_ns, request->deadline_ns);
     queue_push(request->type == WIRE_WRITE_LARGE ? &session->large_writes : &session->pending,

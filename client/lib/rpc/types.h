@@ -84,7 +84,7 @@ struct request {
     uint32_t inflight_index;    /* index in session->inflights once sent */
     uint64_t deferred_until_ns; /* it is not sent before this time (request_defer()) */
     bool sent;
-    /* True if the request may be sent again after the connection breaks. Only some read-only
+    /* True if the request may be sent again after the connection breaks. Only some idempotent
      * requests may, only once, and only if no part of the response has arrived. */
     bool may_resend;
 };

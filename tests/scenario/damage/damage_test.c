@@ -159,9 +159,6 @@ static void test_torn_tail(void **state)
             assert_int_equal(story_probe(s, 1, key).state, WIRE_PRESENT);
         }
         story_expect_filled(s, s->client, "r", 10);
-
-        /* The idle admin has not noticed that the power cut has ended its connection. */
-        sim_client_restart_as(s->admin, s->admin->crypto);
         assert_int_equal(story_repair(s, NULL), 0);
         story_expect_verified(s);
         story_end(s);

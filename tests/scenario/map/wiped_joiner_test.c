@@ -121,24 +121,31 @@ static void test_wiped_during_the_finish(void **state)
     assert_int_equal(reads.found + reads.damaged, RECORDS);
 }
 
-/* The joining node merely restarts after the pass that has proved it complete.
- * The same repair proves it again, and finishes the rebalance. */
+/* The joining node merely restarts after the pass that has proved it complete. If it takes long,
+ * the next pass skips it. The same repair proves it again, and finishes the rebalance. */
 static void test_restarted_after_the_proof(void **state)
 {
     (void)state;
-    struct story *s = begin();
-    struct sim_client *admin = &s->cluster->clients[1];
-    struct call_result repair = {0};
-    sim_client_restart_as(admin, &s->cluster->admin.crypto);
-    assert_int_equal(submit_repair(&repair, admin, NULL), 0);
-    run_until(s, admin, &repair, REPAIR_FENCE, true);
-    run_until(s, admin, &repair, REPAIR_PUSH, true);
-    node_kill(&s->nodes[JOINER]);
-    run_until(s, admin, &repair, REPAIR_PUSH, false);
-    story_start(s, JOINER);
-    assert_int_equal(story_finish(s, &repair, 0), 0);
-    assert_int_equal(client_map(admin->client)->partitions_rebalancing, 0);
-    story_end(s);
+    for (int skipped = 0; skipped < 2; skipped++) {
+        struct story *s = begin();
+        struct sim_client *admin = &s->cluster->clients[1];
+        struct call_result repair = {0};
+        sim_client_restart_as(admin, &s->cluster->admin.crypto);
+        assert_int_equal(submit_repair(&repair, admin, NULL), 0);
+        run_until(s, admin, &repair, REPAIR_FENCE, true);
+        run_until(s, admin, &repair, REPAIR_PUSH, true);
+        node_kill(&s->nodes[JOINER]);
+
+        /* The pause lets the admin reconnect to the joining node before that pass has ended. */
+        if (skipped) {
+            run_until(s, admin, &repair, REPAIR_PUSH, false);
+            node_pause(&s->nodes[0], SIM_S);
+        }
+        story_start(s, JOINER);
+        assert_int_equal(story_finish(s, &repair, 0), 0);
+        assert_int_equal(client_map(admin->client)->partitions_rebalancing, 0);
+        story_end(s);
+    }
 }
 
 int main(void)

@@ -193,7 +193,7 @@ static void test_out_of_reach(void **state)
     struct fake_cluster *cluster = open_up();
     struct tracked waits, sent;
     cluster->nodes[1].mute = true;
-    send_request(cluster, &sent, WIRE_FLUSH, 1, 0);
+    send_request(cluster, &sent, WIRE_STAMP, 1, 0); /* it is not sent again */
     fake_run(cluster, 10, NULL);
     fake_node_down(cluster, 1);
     ended(&sent, KHO_EUNAVAILABLE);
