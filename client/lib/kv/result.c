@@ -88,8 +88,12 @@ void result_count_abandoned(struct client *client, const struct key_op *key_op)
 int result_precise_status(const struct client *client, const struct key_op *key_op, int status)
 {
     /* A refusal, such as that of an expired certificate, says more than a timeout. */
-    if (!client_has_map(client) && (status == KHO_EUNAVAILABLE || status == KHO_EDEADLINE))
-        return seeds_refusal(client) != 0 ? seeds_refusal(client) : status;
+    if (!client_has_map(client) && (status == KHO_EUNAVAILABLE || status == KHO_EDEADLINE)) {
+        if (seeds_refusal(client) != 0)
+            return seeds_refusal(client);
+        bool overloaded = client->map_error == KHO_ECONNLIMIT || client->map_error == KHO_ENODEBUSY;
+        return status == KHO_EDEADLINE && overloaded ? client->map_error : status;
+    }
     if (status == KHO_ENOCOLLECTION && client_has_map(client) && nodes_refusal(client) != 0)
         return nodes_refusal(client); /* the client gets no new map, which may have the name */
 

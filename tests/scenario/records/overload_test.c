@@ -98,6 +98,11 @@ static void test_more_clients_than_connections(void **state)
     (void)state;
     struct story *s = begin(3, 3);
     sim_client_crash(s->admin);
+
+    /* A client that has just got its map still asks the other seeds, and may leave a slot free. */
+    burst(s, CLIENTS, CLIENT_PUT, (const uint8_t *)"first", 5);
+    story_run_ms(s, 20000);
+
     for (int round = 0; round < 2; round++) {
         burst(s, CLIENTS, CLIENT_PUT, (const uint8_t *)"value", 5);
         story_run_ms(s, 20000);
@@ -114,23 +119,30 @@ static void test_more_clients_than_connections(void **state)
 }
 
 /* Each node allows one connection, and a client that has sent part of a frame holds it. A put waits
- * until its deadline and fails with KHO_ECONNLIMIT. An admin's status call gets through at once. */
+ * until its deadline and fails with KHO_ECONNLIMIT, whether or not its client has got a map. An
+ * admin's status call gets through at once. */
 static void test_connections_taken(void **state)
 {
     (void)state;
     struct story *s = begin(1, 4);
     struct raw holders[3];
     struct call_result status = {0};
-    story_run_ms(s, 2000);
+    story_run_ms(s, 20000);
     for (int i = 0; i < 3; i++) {
         assert_int_equal(raw_open(&holders[i], &s->nodes[i], NULL, 0), 0);
         assert_int_equal(holders[i].hello.status, 0);
         vnet_raw_send(s->cluster->net, holders[i].conn, "\x40", 1);
     }
-    struct outcome put = story_write(s, s->client, CLIENT_PUT, "k", "v", NULL, 8000);
-    assert_int_equal(put.status, KHO_ECONNLIMIT);
-    assert_int_equal(put.outcome, KHO_NOT_APPLIED);
-    assert_int_equal(put.took_ms, 8000);
+    story_run_ms(s, 2000); /* the nodes evict the clients that had the slots */
+
+    for (int restarted = 0; restarted < 2; restarted++) {
+        struct outcome put = story_write(s, s->client, CLIENT_PUT, "k", "v", NULL, 8000);
+        assert_int_equal(put.status, KHO_ECONNLIMIT);
+        assert_int_equal(put.outcome, KHO_NOT_APPLIED);
+        assert_int_equal(put.took_ms, 8000);
+        assert_int_equal(client_has_map(s->client->client), !restarted);
+        story_restart_client(s);
+    }
 
     assert_int_equal(submit_status(&status, s->admin, 1000), 0);
     assert_true(call_result_wait(&status, s->admin, 100 * SIM_MS));
