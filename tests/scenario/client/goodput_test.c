@@ -110,12 +110,14 @@ static void test_listings_beyond_a_limit(void **state)
     end(t);
 }
 
-/* No listing is shed, and the disks need most of the deadline for two from each client. */
+/* No listing is shed, and the disks need most of the deadline for two from each client. So the
+ * clients learn slowly, and the queues settle later than in the other trials. */
 static void test_listings_beyond_the_disks(void **state)
 {
     (void)state;
     struct trial *t =
         trial_create(&(struct trial_options){BOTTLENECK_DISK, LOAD_LIST, 20, SHORT_MS, 75, 1});
+    trial_offer(t, 500, 10);
     expect_goodput(t, 500, 65);
     end(t);
 }

@@ -105,6 +105,7 @@ static void test_rewrite_stays_compressed(void **state)
         uint64_t bytes = traffic[0].write_bytes;
         restart_with(UINT32_MAX);
         start_nodes(N2);
+        story_run_ms(s, 3000); /* a late connection to the seed would displace the observed one */
         kill_nodes(N1);
         read_items(run % 2 == 0 ? CLIENT_GET : CLIENT_STAT, 1);
         assert_int_equal(traffic[2].write_bytes, bytes);

@@ -365,6 +365,17 @@ static void fill_index(struct story *s)
         before = count;
         count = fill(s, (struct shape){8, 8});
     }
+
+    /* A single put takes less memory on its way than a batch, so a few more may fit. */
+    static uint32_t singles;
+    int status = 0;
+    while (status == 0) {
+        char key[24];
+        assert_true(singles < 1000);
+        snprintf(key, sizeof key, "single%u", singles++);
+        status = story_call(s, CLIENT_PUT, key, "1").status;
+    }
+    assert_int_equal(status, KHO_EFULL);
 }
 
 /* A replica that is away may have a put in doubt, which only a tombstone would overrule. */
