@@ -88,6 +88,7 @@ static bool newest_write_in_doubt_is_lost(struct workload *w, const struct track
                            history_highest_acknowledged(&w->history, tracked->history_key)) > 0;
 }
 
+/* Reads the whole record, because the header of a large one is verified without its value. */
 static int read_one(struct raw *raw, uint32_t collection, const uint8_t *key, size_t key_len,
                     uint32_t partition, struct key_hash hash)
 {
@@ -97,13 +98,20 @@ static int read_one(struct raw *raw, uint32_t collection, const uint8_t *key, si
     struct wire_read_request request = {.collection = collection,
                                         .partition = partition,
                                         .key_len = (uint16_t)key_len,
-                                        .mode = KHO_READ_HEADER,
+                                        .mode = KHO_READ_RECORD,
                                         .hash = hash,
                                         .key = key};
     wire_read_request_encode(&request, body);
     raw_send(raw, WIRE_READ, 0, 1, raw->hello.epoch, raw->hello.map_hash, body,
              WIRE_READ_REQUEST + key_len);
-    return raw_receive(raw, &header, &response);
+
+    int rc = raw_receive(raw, &header, &response);
+    bool has_data = rc == 0 && (header.flags & KHO_FRAME_LARGE) != 0;
+    while (rc == 0 && has_data) {
+        rc = raw_receive(raw, &header, &response);
+        has_data = (header.flags & KHO_FRAME_LAST_DATA) == 0;
+    }
+    return rc;
 }
 
 /* Returns all keys that are on some disk or known to a client. */
