@@ -58,9 +58,8 @@ def test_each_call_is_one_line(site):
             ("outsider", "", "", "refused_read"),
             ("civil", "", "Hoa", "listed"), ("civil", "", "Hoa", "erased")]  # The first checks that the group exists.
         assert lines(answer["bulk"]) == [("civil", "", "export", "scanned"), ("civil", "", "ls", "listed"),
-                                         ("civil", "", "backup", "read"), ("lan", "", "kho expiry", "read"),
-                                         ("lan", "", "", "scanned")]
-        assert answer["maintenance"] == []
+                                         ("civil", "", "backup", "read"), ("lan", "", "", "scanned")]
+        assert lines(answer["maintenance"]) == [("lan", "", "kho expiry", "followed")]  # It needs no value.
 
 
 @pytest.mark.slow
