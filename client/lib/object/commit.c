@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include <internal/base/aged_version.h>
+#include <internal/base/clock.h>
 #include <openssl/rand.h>
 
 #include "client/lib/object/locked.h"
@@ -55,12 +56,24 @@ int marker_create(struct object_store *store, struct object_name name, bool mult
     return status == KHO_EINDOUBT ? KHO_EUNAVAILABLE : status;
 }
 
-int marker_check(struct object_store *store, struct object_name name, const struct kho_id *upload)
+/* Works like marker_check(), and gets when the upload began. */
+static int marker_date(struct object_store *store, struct object_name name,
+                       const struct kho_id *upload, uint64_t *ret_began_ms)
 {
     struct object_key key;
+    struct kho_completion marker;
     object_key_marker(name, store->separator, upload, &key);
-    int status = object_record_read(store, KHO_OP_STAT, key.bytes, key.len, NULL);
+    int status = object_record_read(store, KHO_OP_STAT, key.bytes, key.len, &marker);
+    if (status == 0)
+        *ret_began_ms = object_version_ms(marker.records->version);
+    kho_completions_release(&marker, 1);
     return status == KHO_ENOTFOUND ? KHO_ENOUPLOAD : status;
+}
+
+int marker_check(struct object_store *store, struct object_name name, const struct kho_id *upload)
+{
+    uint64_t began_ms;
+    return marker_date(store, name, upload, &began_ms);
 }
 
 int marker_delete(struct object_store *store, struct object_name name, const struct kho_id *upload)
@@ -130,6 +143,23 @@ static int head_examine(struct object_store *store, const struct object_conditio
                      : 0;
     object_fini(&current);
     return status;
+}
+
+/* Step 3. It aborts an upload whose chunks would be unlocked before its head (R20). */
+static int upload_check(struct object_store *store, struct object_name name,
+                        const struct kho_id *upload, struct kho_version age_of)
+{
+    const uint64_t head_ms = age_of.counter != 0 ? aged_born_ms(age_of) : wall_clock_ms();
+    const uint64_t allowed_ms = kho_min(store->locked_for_s, OBJECT_LOCKED_UPLOAD_MAX_S) * 1000;
+    uint64_t began_ms = 0;
+    const int status = marker_date(store, name, upload, &began_ms);
+    if (status != 0 || store->locked_for_s == 0 || head_ms <= began_ms + allowed_ms)
+        return status;
+
+    (void)marker_delete(store, name, upload); /* otherwise the sweep deletes it */
+    return object_fail(store, KHO_ENOUPLOAD,
+                       "the upload has taken longer than the collection's lock or than 8 days; "
+                       "check this machine's clock, and upload faster or lengthen the lock");
 }
 
 /* Gets the version that a later tombstone of the name will be above. */
@@ -202,7 +232,7 @@ int head_commit(struct object_store *store, struct object_name name, const struc
         if (status == 0 && (has_runs || options->condition.check != NULL))
             status = head_examine(store, &options->condition, &item);
         if (status == 0 && has_runs)
-            status = marker_check(store, name, &head->upload);
+            status = upload_check(store, name, &head->upload, options->age_of);
         if (status != 0)
             return status;
 

@@ -14,6 +14,8 @@
 /* The id of a run that has no chunks, because its part repeats that of a locked object. Any other
  * run has an odd id. */
 enum { OBJECT_RUN_REPEATED = 2 };
+/* A chunk's lock is longer than its head's by the collection's lock, but at most by this. */
+enum { OBJECT_LOCKED_UPLOAD_MAX_S = 8 * 24 * 3600 };
 
 /* Returns true if the object's lock is running, by this machine's clock. */
 bool object_is_locked(const struct object_store *store, const struct object *object);
