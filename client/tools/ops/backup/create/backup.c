@@ -417,6 +417,9 @@ static bool ledger_is_newer(const struct backup *backup, const struct point *poi
 /* Returns true if the next incremental point is needed only if there are changes. */
 static bool is_optional(const struct backup *backup, const struct next *next)
 {
+    /* A new lock needs a point, whose format stops an older release. */
+    if (next->point.locked && !next->latest.locked)
+        return false;
     return backup->options->every_ms != 0 && latest_age_ms(next) < IDLE_MS &&
            (next->point.kind != KHO_COLLECTION_ORDINARY || !ledger_is_newer(backup, &next->latest));
 }

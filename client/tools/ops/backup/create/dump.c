@@ -197,6 +197,9 @@ static int end_point(const struct stream *stream)
     if (rc != 0 || now.id != point->collection_id)
         return rc != 0 ? rc : KHO_ECOLLECTIONGONE;
 
+    /* The collection may have been locked since the point began. */
+    point->locked |= now.locked_for_s != 0;
+
     /* If this machine's clock is slow, a restore must not take a point for older than its records.
      */
     if (kho_cluster_date(stream->remote->connection->client, &nodes_ms) != 0)
