@@ -6,7 +6,8 @@
  * The plan has only the heads of objects. Their chunks are written in a second pass over the chain,
  * as a new upload, because the sweep may be deleting those of the old one.
  *
- * Failure: the first error ends the writes. A second run finds the records that are already back.
+ * Failure: the first error ends the writes, unless it comes from a lock. A second run finds the
+ * records that are already back.
  */
 #include "client/tools/ops/backup/restore/restore_keys.h"
 
@@ -17,6 +18,7 @@
 #include <internal/base/period.h>
 
 #include "client/lib/object/commit.h"
+#include "client/lib/object/locked.h"
 #include "client/tools/ops/backup/restore/erasures.h"
 #include "client/tools/ops/base/escape.h"
 #include "client/tools/ops/base/key_form.h"
@@ -305,6 +307,14 @@ static struct object_name name_of(const struct restored_key *key)
     return (struct object_name){key->saved.key, key->saved.key_len};
 }
 
+/* Returns true if the objects have the same chunks, apart from the id of their upload. */
+static bool has_same_runs(const struct object_head *a, const struct object_head *b)
+{
+    return a->run_count > 0 && a->checksums_run == b->checksums_run &&
+           kho_bytes_equal(a->body, (size_t)a->run_count * OBJECT_RUN_SIZE, b->body,
+                           (size_t)b->run_count * OBJECT_RUN_SIZE);
+}
+
 /* Compares a saved record with the live one, and sets its action and both sizes. It notes the live
  * version, on which the later write is conditional. An absent key keeps the action KEY_ADD. */
 static int compare(struct restore_keys *keys, struct restored_key *key, struct ops_error *error)
@@ -329,8 +339,12 @@ static int compare(struct restore_keys *keys, struct restored_key *key, struct o
             key->live_size = head.info.size;
             same = memcmp(head.info.md5, key->head.info.md5, sizeof head.info.md5) == 0 &&
                    kho_bytes_equal(head.metadata.bytes, head.metadata.len, key->head.metadata.bytes,
-                                   key->head.metadata.len) &&
-                   object_chunks_find(&keys->store, name_of(key), &head) == 0;
+                                   key->head.metadata.len);
+            key->is_locked =
+                object_is_locked(&keys->store, &(struct object){.version = live->version});
+            key->mends = key->is_locked && same && has_same_runs(&head, &key->head);
+            key->live_upload = head.upload;
+            same = same && object_chunks_find(&keys->store, name_of(key), &head) == 0;
         }
 
         same &= !item_of(keys)->settings.expiry || live->expires_s == saved->expires_s;
@@ -499,6 +513,23 @@ static int chunk_permit(void *arg)
     return keys->uploading->action == KEY_ERASED ? KHO_ENOUPLOAD : rc;
 }
 
+/* Gives a locked object a saved chunk back, unless it still has that. */
+static int chunk_mend(struct restore_keys *keys, const struct restored_key *key,
+                      const struct object_key_fields *chunk, const struct kho_result *record)
+{
+    struct object_key live;
+    object_key_chunk(chunk->name, keys->store.separator, &key->live_upload,
+                     &(struct object_run){.part = chunk->part, .id = chunk->run}, chunk->index,
+                     &live);
+    const struct kho_item item = {.key = live.bytes,
+                                  .key_len = live.len,
+                                  .value = record->value,
+                                  .value_len = record->value_len,
+                                  .condition = KHO_IF_ABSENT};
+    const int rc = object_record_write(&keys->store, KHO_OP_PUT, &item, NULL);
+    return rc == KHO_ECHANGED ? 0 : rc;
+}
+
 /* Writes each record of the block that is a chunk of an object to restore, to its new upload. */
 static bool upload_cb(void *arg, const struct point_block *block)
 {
@@ -512,10 +543,15 @@ static bool upload_cb(void *arg, const struct point_block *block)
             continue;
         struct restored_key *key = key_find(keys, chunk.name.bytes, chunk.name.len);
 
-        /* Only an object that is to be written has an upload. The chain may also have chunks of its
-         * other versions, which the restored head does not name. */
-        if (key == NULL || kho_id_is_zero(&key->upload) || key->upload_status != 0 ||
-            !object_head_names(&key->head, &chunk))
+        /* The chain may also have chunks of an object's other versions, which the restored head
+         * does not name. */
+        if (key == NULL || key->upload_status != 0 || !object_head_names(&key->head, &chunk))
+            continue;
+        if (key->mends && key->action == KEY_OVERWRITE)
+            key->upload_status = chunk_mend(keys, key, &chunk, one);
+
+        /* Only an object that gets a new head has an upload. */
+        if (kho_id_is_zero(&key->upload))
             continue;
 
         KHO_ASSERT(!key->committed);
@@ -535,15 +571,25 @@ static int upload_all(struct restore_keys *keys, struct ops_error *error)
     for (struct restored_key *key = keys->keys; rc == 0 && key < keys->keys + keys->count; key++) {
         if (key->action > KEY_OVERWRITE || key->head.run_count == 0)
             continue;
+        any = true;
+        if (key->is_locked)
+            continue;
         rc = fail(key,
                   marker_create(&keys->store, name_of(key),
                                 object_id_is_multipart(&key->head.upload), &marker, &key->upload),
                   error);
-        any = true;
     }
     if (rc != 0 || !any)
         return rc;
     return catalog_read_chain(&keys->chain, upload_cb, keys, keys->plan->options->observer, error);
+}
+
+static int fail_partial(const struct restored_key *key, struct ops_error *error)
+{
+    struct key_text text;
+    return ops_fail(error, KHO_EDAMAGED,
+                    "%s is not whole in this backup; restore it from another point",
+                    bytes_escape(key->saved.key, key->saved.key_len, &text));
 }
 
 static int is_as_planned(const struct object *current, void *arg)
@@ -553,11 +599,28 @@ static int is_as_planned(const struct object *current, void *arg)
     return counter == key->live_version.counter ? 0 : -ESTALE;
 }
 
+/* A locked object keeps its head, so this only checks that it is whole again. */
+static int confirm_mended(struct restore_keys *keys, const struct restored_key *key,
+                          struct ops_error *error)
+{
+    struct object_head live = key->head;
+    live.upload = key->live_upload;
+    if (!key->mends)
+        return KHO_ELOCKED;
+
+    int rc = key->upload_status;
+    if (rc == 0)
+        rc = object_chunks_find(&keys->store, name_of(key), &live);
+    return rc == KHO_ENOTFOUND ? fail_partial(key, error) : fail(key, rc, error);
+}
+
 /* Writes an object's head with the present time and the new upload. */
 static int write_object(struct restore_keys *keys, struct restored_key *key,
                         struct ops_error *error)
 {
     KHO_ASSERT(key->action <= KEY_OVERWRITE && key->head.body != NULL);
+    if (key->is_locked)
+        return confirm_mended(keys, key, error);
 
     /* The guard's version makes the write fail if an erasure has deleted the name since
      * (R14.11). */
@@ -569,16 +632,13 @@ static int write_object(struct restore_keys *keys, struct restored_key *key,
                                                  .expires_s = key->saved.expires_s};
 
     struct object_head *head = &key->head;
-    struct key_text text;
     int rc = key->upload_status;
 
     /* A head must never name chunks that the backup has lacked. An object with chunks (`run_count`
      * > 0) needs all its data, and any checksums of its parts. */
     if (rc == 0 && head->run_count > 0 &&
         key->uploaded != head->info.size + object_head_checksums(head).size)
-        return ops_fail(error, KHO_EDAMAGED,
-                        "%s is not whole in this backup; restore it from another point",
-                        bytes_escape(key->saved.key, key->saved.key_len, &text));
+        return fail_partial(key, error);
 
     await_collector(keys);
     head->upload = key->upload;
@@ -627,6 +687,9 @@ static int write_key(struct restore_keys *keys, struct restored_key *key, struct
 
 int restore_keys_write(struct restore_keys *keys, struct ops_error *error)
 {
+    const struct restored_key *locked = NULL;
+    struct key_text text;
+    size_t locked_count = 0;
     int rc = 0;
     remote_refresh(&keys->plan->remote);
     for (size_t i = 0; rc == 0 && i < keys->count; i++)
@@ -646,6 +709,13 @@ int restore_keys_write(struct restore_keys *keys, struct ops_error *error)
         if (key->action <= KEY_OVERWRITE)
             rc = key->head.body != NULL ? write_object(keys, key, error)
                                         : write_key(keys, key, error);
+
+        /* No second run could write this key, so it must not stop the others. */
+        if (rc == KHO_ELOCKED) {
+            locked = key;
+            locked_count++;
+            rc = 0;
+        }
     }
 
     /* Without their markers, the sweep deletes the uploads that were not finished. */
@@ -654,7 +724,15 @@ int restore_keys_write(struct restore_keys *keys, struct ops_error *error)
             (void)marker_delete(&keys->store, name_of(key), &key->upload);
 
     /* If an erasure is why a key has changed, this last check reports the key as erased. */
-    return rc != 0 ? rc : ask_guard(keys, keys->keys, keys->count, guard_check, error);
+    if (rc == 0)
+        rc = ask_guard(keys, keys->keys, keys->count, guard_check, error);
+    if (rc != 0 || locked == NULL)
+        return rc;
+    return ops_fail(
+        error, KHO_ELOCKED,
+        "a lock keeps another value for %zu of the keys, such as %s, so only the others "
+        "were restored; to read the saved values, restore the collection with --as",
+        locked_count, key_escape(locked->saved.key, locked->saved.key_len, &text));
 }
 
 void restore_keys_fini(struct restore_keys *keys)

@@ -35,11 +35,14 @@ struct restored_key {
     struct kho_version overruled; /* the erasures up to this version do not count; else zero */
 
     /* For an object, which is restored as a new upload. */
-    struct object_head head; /* a view of `saved`, or zero */
-    struct kho_id upload;    /* zero until its marker is written */
-    uint64_t uploaded;       /* the bytes of the chunks that were written */
-    int upload_status;       /* the error of a chunk's write, or 0 */
-    bool committed;          /* the head is written */
+    struct object_head head;   /* a view of `saved`, or zero */
+    struct kho_id upload;      /* zero until its marker is written */
+    uint64_t uploaded;         /* the bytes of the chunks that were written */
+    int upload_status;         /* the error of a chunk's write, or 0 */
+    bool committed;            /* the head is written */
+    bool is_locked;            /* the live head cannot be replaced (R20) */
+    bool mends;                /* that head has the saved runs, so it can get lost chunks back */
+    struct kho_id live_upload; /* of that head */
 };
 
 /* Returns true if the key's write reverses an erasure. */
@@ -77,7 +80,7 @@ struct restore_keys {
  * catalog or the cluster. Call restore_keys_fini() in any case. */
 int restore_keys_plan(struct restore_keys *keys, struct ops_error *error);
 /* Writes each record if its key is still as planned, and otherwise updates its action. Returns 0 or
- * an error of the cluster. */
+ * an error of the cluster. After KHO_ELOCKED, it has still written the keys without a lock. */
 int restore_keys_write(struct restore_keys *keys, struct ops_error *error);
 void restore_keys_fini(struct restore_keys *keys);
 

@@ -841,8 +841,13 @@ static int check_name(struct restore_plan *plan, struct ops_error *error)
 
     if (options->keys_only)
         return existing != NULL ? 0 : ops_no_collection(error, options->name);
-    if (options->take_over && lock_rules_check_name(plan->remote.connection, existing, error) != 0)
+    if (options->take_over &&
+        lock_rules_check_name(plan->remote.connection, existing, error) != 0) {
+        ops_detail(error, "to bring back lost records, restore with --as COPY instead, save the "
+                          "output of 'kho ls COPY --keys' in FILE, and then restore with "
+                          "--keys-from FILE --escaped");
         return KHO_ELOCKED;
+    }
     if (existing != NULL && !options->take_over)
         return ops_fail(error, KHO_ECOLLECTIONEXISTS,
                         "a collection named %s already exists, so nothing was restored; choose "
