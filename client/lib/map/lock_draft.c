@@ -39,12 +39,16 @@ static int collection_finish(const struct map_update_parts *parts,
         after->replicas < kho_min(LOCKED_REPLICAS_MIN, parts->parts.replicas))
         return KHO_ELOCKED;
 
-    /* A restore or a mirror only passes a lock on, and creates no collection in use. */
+    if (after->state != KHO_COLLECTION_LIVE)
+        return 0;
+    after->pinned |= family_is_root(after->dataset);
+
+    /* A restore, a mirror or a take-over only passes a lock on. Nobody may set that of a copy,
+     * because after a restore or a promotion nothing would tell it from a trial. */
+    const bool keeps_name = was_in_use && strcmp(after->name, before->name) == 0;
     const bool is_set =
-        before->id == 0 || (was_in_use && after->locked_for_s != before->locked_for_s);
-    after->pinned |=
-        after->state == KHO_COLLECTION_LIVE && (family_is_root(after->dataset) || is_set);
-    return 0;
+        before->id == 0 || (keeps_name && after->locked_for_s != before->locked_for_s);
+    return is_set && !after->pinned ? KHO_ELOCKED : 0;
 }
 
 int lock_draft_finish(struct map_update_parts *parts)

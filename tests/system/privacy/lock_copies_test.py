@@ -1,6 +1,7 @@
 """Restores, mirrors, drops and losses keep a lock, and a lock brings no erased value back."""
 
 import datetime
+import fcntl
 import random
 import re
 import shutil
@@ -11,6 +12,7 @@ from pathlib import Path
 import pytest
 
 import raw_objects
+from clusters import issue
 from copies import collections, forge_entry, records, refused
 from decoder import Decoder
 from harness import NODE, await_replicas, path, run, say, wait_for
@@ -68,10 +70,151 @@ def test_a_restore_keeps_the_lock_and_the_earlier_erasures(clusters):
     await_replicas(new)
     assert on_disk(new) == {b"marker-2"}
 
-    say("a relative that an admin has created with a lock is no trial")
-    cluster.kho("collection", "create", "events-v2", "--copy-of", "events", "--locked-for", "10y", "--yes")
-    cluster.kho("put", "events-v2", "only-here", "value")
-    is_locked(cluster, "collection", "drop", "events-v2", "--permanent", "--yes")
+    say("a copy gets no lock of its own, until it has replaced its original")
+    lock = "--locked-for", "11y", "--yes"
+    is_locked(cluster, "collection", "set", "earlier", *lock, mentions=["original's name"])
+    cluster.kho("collection", "create", "notes")
+    is_locked(cluster, "collection", "create", "notes-v2", "--copy-of", "notes", *lock, mentions=["original's name"])
+    cluster.kho("collection", "create", "notes-v2", "--copy-of", "notes")
+    cluster.kho("put", "notes-v2", "only-here", "value")
+    is_locked(cluster, "collection", "set", "notes-v2", *lock, mentions=["original's name"])
+    cluster.kho("collection", "rename", "notes-v2", "notes", "--take-over", "--yes")
+    cluster.kho("collection", "set", "notes", *lock)
+    is_locked(cluster, "collection", "drop", "notes", "--permanent", "--yes")
+
+
+def lose_two_nodes(cluster, start=None, expect=0):
+    for name in "bc":
+        cluster.stop(name)
+    if start:
+        cluster.kho("local", "start", start, expect=None)
+    for name in "bc":
+        shutil.rmtree(cluster.data(name))
+        run(NODE, "init", cluster.data(name), "--segment-size", "32M")
+        cluster.kho("local", "start", name, expect=None)
+        cluster.kho("node", "readmit", name)
+    return cluster.kho("cluster", "accept-loss", "--yes", within=200, expect=expect)
+
+
+@pytest.mark.slow
+def test_a_first_lock_waits_until_all_replicas_have_the_erasures(clusters):
+    cluster = clusters.local(None)
+    cluster.kho("collection", "create", "events")
+    for key in "erased", "kept":
+        cluster.kho("put", "events", key, "value")
+    await_replicas(cluster)
+    cluster.stop("c")
+    cluster.kho("erase", "events", "erased", "--receipt", "receipts", expect=None)
+    lock = "collection", "set", "events", "--locked-for", "10y", "--yes"
+    assert "may have missed an erasure" in " ".join(cluster.kho(*lock, expect=None).text.split())
+    assert collections(cluster)["events"]["locked_for_s"] is None
+
+    cluster.kho("local", "start", "c", expect=None)
+    wait_for("the lock", lambda: cluster.kho(*lock, expect=None).code == 0)
+    cluster.kho("verify", "events")
+
+    say("a loss that leaves a locked value below an entry of the ledger is no success")
+    client = raw_objects.connect(cluster)
+    forge_entry(client, "events", "kept", client.stat("events", "kept").version)
+    await_replicas(cluster)
+    assert "erased before the lock" in " ".join(lose_two_nodes(cluster, expect=8).text.split())
+    assert list(records(cluster, "events")) == ["kept"]
+
+
+@pytest.mark.slow
+def test_a_mirror_passes_a_first_lock_on_after_the_deletions(clusters):
+    main, spare = clusters.loopback("abc"), clusters.loopback("def")
+    names, to = ("current", "behind"), ("--to", spare.seeds(), "--to-certs", issue("admin", "mirror"))
+    for name in names:
+        main.kho("collection", "create", name)
+        for key in "erased", "kept":
+            main.kho("put", name, key, "value")
+    main.kho("mirror", "sync", *names, *to)
+    for name in names:
+        main.kho("erase", name, "erased", "--receipt", "receipts")
+        main.kho("collection", "set", name, "--locked-for", "10y", "--yes")
+
+    say("without a grant, a mirror gets the map but no deletion")
+    main.kho("mirror", "sync", "current", *to)
+    assert main.kho("mirror", "sync", "behind", *to, "--certs", issue("service", "mirror"), expect=None).code != 0
+    assert [bool(collections(spare)[name]["locked_for_s"]) for name in names] == [True, False]
+    main.kho("cluster", "fence", "--yes", expect=None)
+    promoted = spare.kho("mirror", "promote", "--accept-grants", "--accept-lost-source", "--yes", expect=8)
+    assert "behind does not get the source's new lock" in " ".join(promoted.text.split())
+
+    spare.kho("erase", "behind", "erased", "--receipt", "spare-receipts")
+    spare.kho("collection", "set", "behind", "--locked-for", "10y", "--yes")
+    for name in names:
+        assert list(records(spare, name)) == ["kept"]
+        is_locked(spare, "del", name, "kept")
+
+
+@pytest.mark.slow
+def test_a_slow_upload_is_aborted(clusters):
+    cluster = clusters.local(None)
+    kho, client = raw_objects.binding(), raw_objects.connect(cluster)
+    client.create_collection("scans", objects=True, locked_for=1)
+    with pytest.raises(kho.Error, match="longer than the collection's lock") as raised, client.create_object("scans", "slow") as file:
+        file.write(random.randbytes(3 * MIB))
+        time.sleep(1.5)
+    assert raised.value.name == "ENOUPLOAD"
+    assert b"slow" not in stored_keys(cluster, "scans")
+
+
+@pytest.mark.slow
+def test_a_point_that_ends_after_the_lock_has_its_format(clusters):
+    cluster = clusters.local(None)
+    cluster.kho("collection", "create", "events")
+    cluster.kho("put", "events", "before", "value")
+    back_up(cluster)
+
+    say("a backup that has its map waits for the directory")
+    with open(Path(path("backups"), "lock")) as directory:
+        fcntl.flock(directory, fcntl.LOCK_EX)
+        backup = cluster.kho_background("backup", "create", "backups", "--unencrypted", "--deadline", "60s")
+        time.sleep(2)
+        cluster.kho("collection", "set", "events", "--locked-for", "10y", "--yes")
+        cluster.kho("put", "events", "after", "value")
+    backup.wait(expect=None)
+    assert Path(path("backups"), "events.000002.incremental").read_bytes()[4] == 6
+
+    say("a job takes a point of a new lock, although no record has changed")
+    cluster.kho("collection", "create", "idle")
+    cluster.agent("backup", "backups", "--unencrypted", "--interval", "1s")
+    wait_for("the first point", lambda: list(Path(path("backups")).glob("idle.*.full")))
+    cluster.kho("collection", "set", "idle", "--locked-for", "10y", "--yes")
+    wait_for("a point with the lock", lambda: 6 in (file.read_bytes()[4] for file in Path(path("backups")).glob("idle.*.incremental")))
+
+
+@pytest.mark.slow
+def test_a_backup_brings_back_what_a_loss_has_taken(clusters):
+    cluster = clusters.local(None)
+    client, body = raw_objects.connect(cluster), random.randbytes(2 * MIB + 1)
+    cluster.kho("collection", "create", "vault", "--locked-for", "10y", "--yes")
+    cluster.kho("collection", "create", "scans", "--objects", "--locked-for", "10y", "--yes")
+    cluster.kho("put", "vault", "survivor", "paid")
+    cluster.kho("put", "scans", "holed", "-", stdin=body)
+    await_replicas(cluster)
+
+    cluster.stop("a")
+    for key in "lost 100%", "resent":
+        cluster.kho("put", "vault", key, "paid")
+    cluster.kho("put", "scans", "lost", "-", stdin=body)
+    back_up(cluster)
+    lose_two_nodes(cluster, start="a")
+    wait_for("the surviving record", lambda: list(records(cluster, "vault") or ()) == ["survivor"])
+    client.delete("scans", next(key for key in stored_keys(cluster, "scans") if key.startswith(b"holed") and key != b"holed"))
+    cluster.kho("put", "vault", "resent", "another value")
+
+    is_locked(cluster, "restore", "backups", "vault", "--take-over", "--yes", mentions=["--keys-from"])
+    for name in "vault", "scans":
+        cluster.kho("restore", "backups", name, "--as", name + "-saved", "--yes")
+        Path(path(name)).write_bytes(cluster.kho("ls", name + "-saved", "--keys").out)
+    is_locked(cluster, "restore", "backups", "vault", "--keys-from", "vault", "--escaped", "--yes", mentions=["such as resent"])
+    assert [client.get("vault", key) for key in ("lost 100%", "resent", "survivor")] == [b"paid", b"another value", b"paid"]
+    is_locked(cluster, "del", "vault", "lost 100%")
+    cluster.kho("restore", "backups", "scans", "--keys-from", "scans", "--escaped", "--yes")
+    assert cluster.kho("get", "scans", "lost").out == cluster.kho("get", "scans", "holed").out == body
 
 
 @pytest.mark.slow
@@ -141,14 +284,7 @@ def test_an_accepted_loss_keeps_the_lock_and_the_ages(clusters):
     cluster.kho("put", "vault", "invoice", "paid")
     await_replicas(cluster)
     before = records(cluster, "vault")
-    for name in "bc":
-        cluster.stop(name)
-        shutil.rmtree(cluster.data(name))
-        run(NODE, "init", cluster.data(name), "--segment-size", "32M")
-        cluster.kho("local", "start", name, expect=None)
-        cluster.kho("node", "readmit", name)
-
-    cluster.kho("cluster", "accept-loss", "--yes", within=200)
+    lose_two_nodes(cluster)
     wait_for("the surviving record", lambda: records(cluster, "vault") == before)
     is_locked(cluster, "put", "vault", "invoice", "void")
     is_locked(cluster, "collection", "drop", "vault", "--yes")

@@ -22,9 +22,9 @@ INVOICES, SCANS, KEY = "invoices-2027", "scans-2027", "2027-03-14/0001"
 TEN_YEARS_S = 10 * 31557600
 
 
-def follow(cluster, heading):
+def follow(cluster, heading, index=0):
     environment = {"PATH": BIN + os.pathsep + os.environ["PATH"], "KHO_CLUSTER": cluster.seeds(), "KHO_CERTS": cluster.admin}
-    return Program("bash", "-ec", blocks("archive.md", heading)[0], environment=environment).wait()
+    return Program("bash", "-ec", blocks("archive.md", heading)[index], environment=environment).wait()
 
 
 def is_locked(cluster, *args, mentions=()):
@@ -65,6 +65,7 @@ def test_the_archive_of_the_guide_cannot_be_altered(clusters):
     is_locked(cluster, "collection", "set", INVOICES, "--locked-for", "9y", "--yes", mentions=["lengthened"])
     is_locked(cluster, "collection", "set", INVOICES, "--retention", "9y", "--yes", mentions=["retention"])
     follow(cluster, "Protect the archive")
+    follow(cluster, "Protect the archive", 1)
     is_locked(cluster, "restore", "backups", INVOICES, "--take-over", "--yes", "--key-file", "backup.key")
     assert (stored(cluster, INVOICES), stored(cluster, SCANS)) == before
 

@@ -912,7 +912,15 @@ static int applying_run(struct applying *applying, const struct ledger_items *lo
     size_t live;
     int status = applying_collect(applying, located, connection, name, &live);
     const bool has_keys = applying->keys.count > 0;
-    if (applying->locked > 0)
+
+    /* After a loss, such a record may also have been erased before the lock. */
+    if (applying->locked > 0 && applying->ledger->after_loss)
+        ops_incomplete(applying->observer,
+                       "warning: the ledger of erasures covers locked records of '%s', which stay; "
+                       "if they were erased before the lock, the loss has brought them back, so "
+                       "tell your data protection officer; " LEDGER_ADVICE,
+                       name);
+    else if (applying->locked > 0)
         ops_warn(applying->observer,
                  "warning: the ledger of erasures covers locked records of '%s', which "
                  "stay; " LEDGER_ADVICE,

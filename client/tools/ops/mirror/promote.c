@@ -272,9 +272,20 @@ static void want_copy(struct promotion *promotion, const struct kho_policy *targ
     struct kho_collection_info *copy =
         policy_add_collection(wanted, policy_collection(target, name));
     const struct kho_collection_info *model = policy_current(source, copy->dataset);
+    const bool was_locked = copy->locked_for_s != 0;
     if (model != NULL)
         *copy = mirror_settings(model, copy);
     copy->state = KHO_COLLECTION_LIVE;
+
+    /* The mirror passes a first lock on only after the earlier deletions (R20). */
+    if (!was_locked && copy->locked_for_s != 0) {
+        copy->locked_for_s = 0;
+        ops_incomplete(promotion->options->observer,
+                       "warning: %s does not get the source's new lock, because it may lack "
+                       "earlier erasures; repeat those, and then lock it with 'kho collection set "
+                       "--locked-for'",
+                       name);
+    }
 
     if (promotion->options->without_rules)
         policy_copy_grants(wanted, name, target, name);

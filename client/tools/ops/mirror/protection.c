@@ -94,6 +94,10 @@ static int match_rules(struct track *track, const struct side *previous,
         return 0;
 
     struct kho_collection_info settings = previous == target ? *copy : mirror_settings(model, copy);
+
+    /* A value whose deletion has yet to arrive would be locked by a failover (R20). */
+    if (copy->locked_for_s == 0 && !track->may_lock)
+        settings.locked_for_s = 0;
     policy_add_collection(&wanted, &settings);
     if (!is_dropped(copy) || find_model(&target->policy, copy) == NULL)
         policy_copy_grants(&wanted, copy->name, &target->policy, copy->name);

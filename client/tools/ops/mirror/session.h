@@ -75,6 +75,8 @@ struct track {
 
     struct stream records;
     bool in_round;     /* `records` is within a round of the feed */
+    bool round_locked; /* the source's collection was locked when the latest round began */
+    bool may_lock; /* such a round has ended, so the copy has all deletions from before the lock */
     bool cursor_lost;  /* the source has refused the cursor */
     bool staging_new;  /* nothing has been written to the new copy yet */
     bool staging_full; /* the new copy is complete, and waits for its name */

@@ -800,9 +800,20 @@ static int erase(struct track *track, const char *name)
     return 1;
 }
 
+static bool is_locked_in(const struct track *track, const struct side *side)
+{
+    const struct kho_collection_info *one = policy_current(&side->policy, track->claim.dataset);
+    return one != NULL && one->locked_for_s != 0;
+}
+
 /* Returns like track_step(). */
 static int follow(struct track *track)
 {
+    const struct mirror *mirror = track->mirror;
+    if (!track->in_round)
+        track->round_locked = is_locked_in(track, &mirror->source);
+    track->may_lock &= track->round_locked;
+
     /* The ledgers come before a round's records, so that erased ones are not copied. A new copy
      * needs all entries. */
     int rc = track->in_round ? 0 : copy_ledgers(track);
@@ -824,6 +835,14 @@ static int follow(struct track *track)
         track->maps_serial = 0;
         track->layout_due_s = 0;
         track->layout_interval_s = 0;
+        return 0;
+    }
+
+    /* A first lock follows the earlier deletions. It precedes the entries, which may be forged. */
+    if (!track->may_lock && is_locked_in(track, &mirror->source) &&
+        !is_locked_in(track, &mirror->target)) {
+        track->may_lock = track->round_locked;
+        track->maps_serial = 0;
         return 0;
     }
 

@@ -3,11 +3,17 @@
 
 #include <stdio.h>
 
+#include <internal/base/family.h>
 #include <internal/proto/lock.h>
 #include <internal/proto/map_lock.h>
 
+#include "client/lib/object/locked.h"
 #include "client/tools/ops/base/text.h"
+#include "client/tools/ops/cluster/collection.h"
 #include "client/tools/ops/policy/policy.h"
+#include "client/tools/ops/repair/repair_run.h"
+
+static_assert((int)OBJECT_LOCKED_UPLOAD_MAX_S == (int)LOCK_UPLOAD_MAX_S);
 
 int lock_rules_check(const struct kho_map *map, const struct kho_collection_info *present,
                      const struct kho_collection_info *wanted, struct ops_error *error)
@@ -23,6 +29,16 @@ int lock_rules_check(const struct kho_map *map, const struct kho_collection_info
     if (lock_ms == 0)
         return 0;
 
+    const struct kho_collection_info *subject = present != NULL ? present : wanted;
+    const bool is_copy = subject->dataset != 0 && !family_is_root(subject->dataset);
+    if (is_copy && subject->state == KHO_COLLECTION_LIVE && wanted->locked_for_s != present_s)
+        return ops_fail(error, KHO_ELOCKED,
+                        "'%s' cannot get a lock of its own, because a copy can always be dropped; "
+                        "lock it once it has taken over its original's name (see 'kho help "
+                        "collection rename'), or import its records into a new collection that is "
+                        "no copy",
+                        wanted->name);
+
     if (wanted->retention_s != 0 && period_ms(wanted->retention_s) < lock_ms)
         return ops_fail(error, KHO_ELOCKED,
                         "'%s' cannot have a retention of %s with a lock of %s; make the retention "
@@ -37,6 +53,49 @@ int lock_rules_check(const struct kho_map *map, const struct kho_collection_info
                         "wrong clock could end it; create it with more replicas",
                         wanted->name, needed, wanted->replicas);
     return 0;
+}
+
+static bool has_ledger(const struct kho_map *map, uint64_t dataset)
+{
+    for (uint32_t i = 0; i < map->collection_count; i++) {
+        struct kho_map_collection one;
+        kho_map_collection(map, i, &one);
+        if (one.kind == KHO_COLLECTION_LEDGER && family_reaches(one.dataset, dataset))
+            return true;
+    }
+    return false;
+}
+
+int lock_rules_spread_erasures(struct connection *connection,
+                               const struct kho_collection_info *wanted,
+                               const struct ops_observer *observer, struct ops_error *error)
+{
+    const struct kho_collection_info *present = connection_collection(connection, wanted->name);
+    const struct kho_map map = policy_map(connection);
+    if (present == NULL || present->locked_for_s != 0 || wanted->locked_for_s == 0 ||
+        !has_ledger(&map, present->dataset))
+        return 0;
+
+    struct kho_verify_result sum = {0};
+    int status = collection_verify(connection, wanted->name, &sum);
+    if (status == 0 && sum.partitions_unreached > 0)
+        status = KHO_EUNAVAILABLE;
+
+    /* Under writes, the replicas always differ, so a comparison alone could refuse for ever. */
+    if (status == 0 && sum.partitions_differing + sum.partitions_damaged > 0) {
+        struct repair_run run;
+        repair_run_wait(connection, &(struct kho_repair_options){.collection = wanted->name},
+                        observer, &run);
+        status = run.status;
+        repair_run_fini(&run);
+    }
+    if (status == 0)
+        return 0;
+    return ops_fail(error, status,
+                    "'%s' was not locked, because a replica may have missed an erasure, and the "
+                    "lock could then keep the erased value; start all nodes, run 'kho repair' "
+                    "until it succeeds, and try again",
+                    wanted->name);
 }
 
 uint64_t lock_rules_end_ms(const struct kho_collection_info *collection,

@@ -10,6 +10,14 @@
 int lock_rules_check(const struct kho_map *map, const struct kho_collection_info *present,
                      const struct kho_collection_info *wanted, struct ops_error *error);
 
+/* Call this before a collection gets the settings `wanted`. If that is its first lock and it has
+ * had erasures, this brings them to all replicas, because a value that returned after a loss would
+ * be locked. It runs the event loop, so `wanted` must not point into the client's map. Returns 0 or
+ * an error of the comparison or the repair. */
+int lock_rules_spread_erasures(struct connection *connection,
+                               const struct kho_collection_info *wanted,
+                               const struct ops_observer *observer, struct ops_error *error);
+
 /* Returns when the lock of a record of this collection ends, or 0 if it has none. */
 uint64_t lock_rules_end_ms(const struct kho_collection_info *collection,
                            const struct kho_result *record);
