@@ -35,14 +35,18 @@ void session_announce(const struct track *track, enum mirror_event_kind kind)
     options->event(options->arg, &(struct mirror_event){.kind = kind, .collection = track->name});
 }
 
-struct kho_result *session_filter(const struct page *page, const struct ledger *ledger,
-                                  const struct copy *copy, size_t *ret_count)
+uint32_t session_lock_of(const struct mirror *mirror, const char *copy)
 {
-    const struct kho_collection_info *to =
-        connection_collection(copy->remote->connection, copy->collection);
+    const struct kho_collection_info *found =
+        connection_collection(mirror->target.remote.connection, copy);
+    return found != NULL ? found->locked_for_s : 0;
+}
 
+struct kho_result *session_filter(const struct page *page, const struct ledger *ledger,
+                                  uint32_t locked_for_s, size_t *ret_count)
+{
     /* In a page, a chunk has the version of its head, and so the same lock. */
-    const struct kho_collection_info rules = {.locked_for_s = to != NULL ? to->locked_for_s : 0};
+    const struct kho_collection_info rules = {.locked_for_s = locked_for_s};
     const struct kho_completion *read = &page->completion;
     struct kho_result *records = ops_copy(read->records, read->count * sizeof *records);
     *ret_count = 0;
@@ -487,7 +491,8 @@ int stream_write(struct mirror *mirror, const struct stream *stream, const struc
 
     struct copy copy = {
         .remote = &mirror->target.remote, .collection = stream->to, .read_s = page->requested_s};
-    struct kho_result *records = session_filter(page, ledger, &copy, &copy.count);
+    struct kho_result *records =
+        session_filter(page, ledger, session_lock_of(mirror, stream->to), &copy.count);
     if (copy.count < read->count)
         stream->track->claim.state.omitting_id = stream->to_id;
     copy.records = records;

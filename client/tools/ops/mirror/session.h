@@ -129,10 +129,13 @@ struct mirror {
 struct copy;
 
 void session_announce(const struct track *track, enum mirror_event_kind kind);
-/* Returns the records of a page that the ledger allows in the copy's collection, for the caller to
+/* Returns `locked_for_s` of a collection in the target, or 0. Only the mirror's thread may call it.
+ */
+uint32_t session_lock_of(const struct mirror *mirror, const char *copy);
+/* Returns the records of a page that the ledger allows in a copy with this lock, for the caller to
  * free. If there are others, the caller sets the state's `omitting_id`. Any thread may call it. */
 struct kho_result *session_filter(const struct page *page, const struct ledger *ledger,
-                                  const struct copy *copy, size_t *ret_count);
+                                  uint32_t locked_for_s, size_t *ret_count);
 /* Adds a page that has been written to `progress`. */
 void session_count(const struct page *page, struct ops_progress *progress);
 /* Returns `status`. If that is an error, it describes it as a failure in the cluster `side`. */
