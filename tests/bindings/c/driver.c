@@ -205,14 +205,20 @@ static void run_open(void)
     clients_close();
     kho_options_set(options, "cluster", read_word());
     kho_options_set(options, "relay", getenv("KHO_RELAY"));
+    bool wants_queue = true;
     while (unread != NULL) {
         char *value = read_word();
         const char *name = strsep(&value, "=");
-        kho_options_set(options, name, value);
+
+        /* A test that counts the connections needs a process with only one client. */
+        if (strcmp(name, "--blocking") == 0)
+            wants_queue = false;
+        else
+            kho_options_set(options, name, value);
     }
     int status = kho_blocking_open(options, &client);
     print_final(status, kho_blocking_detail());
-    if (status == 0) {
+    if (status == 0 && wants_queue) {
         require(kho_queue_open(options, &queue) == 0, "that the queue opens");
         struct kho_completion connected =
             queue_call((struct kho_request){.operation = KHO_OP_CONNECT}, -1);

@@ -125,7 +125,7 @@ class Client:
 
     def __init__(self, seeds, certs=None):
         self.program = Program(os.path.join(BIN, "conformance_driver"))
-        response = self.call("open " + seeds + (" certs=" + certs if certs else ""))
+        response = self.call("open " + seeds + (" certs=" + certs if certs else "") + " --blocking")
         check(response == ["ok"], "the client opens: %s" % response)
 
     def call(self, command):

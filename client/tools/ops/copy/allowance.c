@@ -5,6 +5,8 @@
 
 /* A copy stops while a tenth of its size is still free. If room is short, it proceeds in steps. */
 enum { KEPT_DIVISOR = 10, STEP_DIVISOR = 32 };
+/* The keys that a step leaves free besides. A node's room falls in jumps, as its tables grow. */
+enum { MARGIN_KEYS = 16384 };
 /* What a record needs on a disk besides its value, for a key of a usual length. */
 enum { RECORD_OVERHEAD_BYTES = 64 };
 
@@ -77,7 +79,7 @@ int allowance_renew(struct allowance *allowance, struct connection *target,
     }
 
     /* The last batch of a step may exceed the allowance. */
-    const uint64_t batch_records = topology_bulk_records(target->client);
+    const uint64_t batch_records = topology_bulk_records(target->client) + MARGIN_KEYS;
     int rc = check_room(target, copy->name, step_and_kept(size.records) + batch_records,
                         step_and_kept(size.bytes) + TOPOLOGY_BULK_BYTES, ret_shortage);
 

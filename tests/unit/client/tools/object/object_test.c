@@ -629,7 +629,7 @@ static void test_a_listing_continues_after_a_restart(void **state)
         cluster.page_records = 2;
         for (int i = 0; i < HEADS; i++) {
             const struct kho_item head = {
-                .key = "abcdef" + i, .key_len = 1, .value = "", .value_len = 1};
+                .key = &"abcdef"[i], .key_len = 1, .value = "", .value_len = 1};
             assert_int_equal(object_record_write(&store, KHO_OP_PUT, &head, NULL), 0);
         }
         assert_int_equal(put(20000), 0);
