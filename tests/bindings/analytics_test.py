@@ -48,6 +48,7 @@ def environment(cluster, **more):
             "PATH": os.pathsep.join((BIN, str(VENV / "bin"), os.environ["PATH"])), **more}
 
 
+@pytest.mark.slow
 def test_duckdb_stores_the_counts_as_parquet_unless_the_feed_fails(cluster):
     extension, = package("duckdb_extension_httpfs").rglob("httpfs.duckdb_extension")
     cluster.kho("collection", "create", "statistics", "--objects")

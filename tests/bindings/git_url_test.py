@@ -68,6 +68,7 @@ def test_cmake(published):
         "kho-relay", "libkho.so.1", "libkho.so.1.0.0"]
 
 
+@pytest.mark.slow
 def test_pip(published, python, clusters):
     """The build tools and cffi come from the tests' Python."""
     run(python[0], "-m", *snippet("pip install").replace('"', "").split(), "--target", path("packages"),

@@ -140,6 +140,7 @@ def growing(pipeline, sources):
         pipeline.write(source, b"\n")
 
 
+@pytest.mark.slow
 def test_kills_of_producers_consumers_and_nodes(clusters, python, settings):
     options = settings(rounds=4, seed=1)
     pipeline, moments = Pipeline(clusters, python, options.seed), random.Random(options.seed)

@@ -43,6 +43,7 @@ def fetch(method, url, body=None, kind="image/png"):
         return error.code
 
 
+@pytest.mark.slow
 def test_from_registration_to_erasure(python, settings):
     browser, portal = Browser(), Program(*python, f"{EXAMPLE}/portal.py", "0", environment=ENVIRONMENT)
     address = re.search(r"http://\S+", portal.process.stdout.readline().decode())

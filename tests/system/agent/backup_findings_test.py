@@ -57,6 +57,7 @@ def lapse(site):
     return " ".join("%s %s" % (one["message"], one.get("command")) for one in lapses)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("harm, harmed, named", [
     (flip_a_bit, "records.000003.incremental", None),
     (empty, "records.000003.incremental", None),
@@ -78,6 +79,7 @@ def test_damage_is_named_and_starts_a_new_chain(site, harm, harmed, named):
         check_equal(records(site.cluster, "copy"), records(site.cluster, "records"), "the new chain is whole")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command, options", [("backup verify", ()), ("restore", ("records", "--as", "copy", "--yes"))])
 def test_damage_that_a_command_finds_reaches_the_job(site, command, options):
     write_chain(site)

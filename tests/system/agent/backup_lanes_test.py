@@ -67,6 +67,7 @@ def test_chain_in_lanes_is_complete_although_a_lane_was_lost(clusters):
     refused(run(KHO, "backup", "verify", *BACKUP, "--lanes", "4", "--json", expect=5), "ECHECKSUM", "piece.3")
 
 
+@pytest.mark.slow
 @pytest.mark.threads
 def test_objects_in_lanes_stay_whole(clusters):
     cluster = one_node(clusters, "a")

@@ -261,6 +261,7 @@ def test_the_backlog_of_another_auditor_forces_no_acknowledgement(clusters):
     assert run(KHO, "audit", "verify", path("volume"), "--json").json()["gaps"] == []
 
 
+@pytest.mark.slow
 def test_nothing_is_acknowledged_before_the_cluster_remembers_the_directory(clusters):
     def leave_no_room_for_kho_health(cluster):
         used = len(cluster.kho("cluster", "map", "--json").json()["collections"])

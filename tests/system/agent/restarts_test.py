@@ -53,6 +53,7 @@ def repair_record(cluster):
     return result.json() if result.code == 0 else {}
 
 
+@pytest.mark.slow
 def test_backup_continues_a_point(clock, cluster):
     fill(cluster, "records", 400, 100000)
     run(KHO, "key", "add", path("keys"))

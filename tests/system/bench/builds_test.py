@@ -109,6 +109,7 @@ def test_a_build_works_after_an_interrupted_one_in_its_directory(first, second, 
     tree.build(BUILDS[second][0])
 
 
+@pytest.mark.slow
 def test_the_tests_compile_no_file_of_the_quickstart_again():
     if not shutil.which("ccache"):
         pytest.skip("ccache is not installed")

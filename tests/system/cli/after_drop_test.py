@@ -60,6 +60,7 @@ def test_the_original_returns_into_the_family_of_a_copy_that_has_distrusted_eras
         assert values(cluster, "people", keys) == ["", "real", "", ""]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("names", ((), ("people",)), ids=("all", "named"))
 def test_the_backup_job_saves_the_last_erasures_of_a_dropped_collection(new, names):
     keys = "first", "trashed", "last", "kept"

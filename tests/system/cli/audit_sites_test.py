@@ -47,6 +47,7 @@ def main(new, ca):
     return site
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_collected", (True, False), ids=("collected", "missed"))
 def test_a_failover_is_a_gap_without_the_archive_of_the_spare_site(main, new, is_collected):
     spare = new()

@@ -219,6 +219,7 @@ def test_an_unrelated_collection_that_arrives_under_the_name_of_a_dropped_copy_s
     assert (values(other, "people" if way == "mirror" else "apart"), values(other, "back")) == (["car", "car"], ["", ""])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fate", (None, (), ("--permanent",)), ids=("kept", "trashed", "deleted"))
 def test_a_replacement_by_two_renames_brings_back_no_erased_record(main, fate):
     erase(main, "cases")
@@ -732,6 +733,7 @@ def test_the_rename_of_a_copy_adds_no_ledger(main):
     assert len(ledgers(main)) == len(before) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("holder", ("in use", "dropped"))
 def test_no_collection_gets_the_name_of_an_unrelated_one(main, holder):
     fill(main, "cars", "real")

@@ -190,6 +190,7 @@ def test_a_collection_that_a_failover_has_lost_gets_no_erasures_of_a_namesake_by
         assert values(cluster, "lost", keys) == values(cluster, "look", keys) == ["", "lost", "lost"]
 
 
+@pytest.mark.slow
 def test_a_take_over_replaces_only_a_fenced_collection_or_an_empty_namesake(new):
     def check_refused(source, target, *words, advice="kho cluster fence cases"):
         before = values(target, "cases")

@@ -67,6 +67,7 @@ def test_every_node_stores_text_compressed_and_random_bytes_uncompressed(cluster
             "random bytes between text are uncompressed on node %s" % node
 
 
+@pytest.mark.slow
 def test_values_survive_a_repair_and_a_crash_of_all_nodes(cluster, values):
     generator = random.Random(9)
     put_all(cluster, values)

@@ -165,6 +165,7 @@ def test_a_mistyped_name_can_be_used_again(main):
     assert (values(main, "cars"), values(main, "cases")) == (["", "draft"], BOTH)
 
 
+@pytest.mark.slow
 def test_a_named_collection_brings_the_hold_of_its_dropped_copy(main, new, ca):
     main.restore("cases", "--as", "december")
     main.kho("hold", "add", "appeal", "december", "p2")

@@ -512,6 +512,7 @@ def test_one_citizens_recovery_costs_no_read_per_earlier_erasure(old, kind):
     assert cost("undo", DIR, "citizens", "--since") < erasures
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ((), ("--objects",)), ids=("records", "objects"))
 def test_an_erasure_that_only_the_backup_knows_keeps_a_citizen_out(old, new, kind):
     keys = "7/name", "8/name", "8/home"
@@ -623,6 +624,7 @@ def test_erasure_reaches_the_points_from_before_a_collection_took_over_a_name(ol
     check_left_out(new(), "elsewhere")
 
 
+@pytest.mark.slow
 def test_planted_erasures_need_confirmation(old, new):
     def at_stake(cluster, *words, otherwise=0):
         plan = cluster.kho("restore", DIR, *KEY, *words, "--plan", "--json", expect=None)

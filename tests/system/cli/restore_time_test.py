@@ -90,6 +90,7 @@ def test_the_keys_that_are_dated_just_after_the_time_are_named(old):
     check_equal(records(old, "copy"), records(old, "people"), "the copy is complete")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", (("--take-over",), ("k/1", "k/2", "k/20")), ids=("collection", "keys"))
 def test_the_writes_between_the_last_point_and_the_time_survive(old, form):
     old.back_up()

@@ -95,6 +95,7 @@ def test_a_collection_in_use_gets_the_holds_that_it_has_missed(sites, words):
     assert "case 'appeal'" in " ".join(spare.kho("erase", "cases", "p1", "--receipt", "receipts", expect=6).text.split())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("words", ((), ("cases", "--take-over")), ids=("cluster", "collection"))
 def test_a_released_hold_does_not_return_with_records_that_were_erased_since(sites, words):
     _, spare = sites

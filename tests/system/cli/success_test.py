@@ -94,6 +94,7 @@ def test_a_command_that_skips_its_collection_fails(cluster):
         assert "records was skipped" in refused_alike(cluster, ATTENTION, "EUNHEALTHY", "expire", *name).text
 
 
+@pytest.mark.slow
 def test_a_verification_covers_holds_ledgers_and_the_trash(clusters):
     cluster = clusters.of([clusters.member(name) for name in "abc"], partitions=16)
     cluster.kho("collection", "create", "drafts")

@@ -306,6 +306,7 @@ def test_a_take_over_replaces_a_namesake_but_no_unrelated_collection(small):
     assert set(records(spare, "people")) == {"2/name", "3/name"}
 
 
+@pytest.mark.slow
 def test_a_failback_gives_its_source_the_erasures_that_the_failover_has_lost(small):
     main, spare, certs = small
     main.kho("erase", "people", "1/name", "--receipt", "receipts")
@@ -1030,6 +1031,7 @@ def test_a_hold_that_the_mirror_cannot_read_is_reported(main, spare, certs):
     assert "was not copied completely" in promote(spare, main, *FAIL_OVER, "--plan", expect=8).text
 
 
+@pytest.mark.slow
 def test_the_mirror_erases_its_copy_and_keeps_later_writes(main, spare, certs):
     mirror_once(main, spare, certs)
     assert len(on_disk(spare)) == 6
@@ -1065,6 +1067,7 @@ def test_erasures_reach_the_copies_in_the_targets_trash(main, spare, certs):
     wait_for("the recompactions", lambda: on_disk(spare) == {"marker-%d" % number for number in range(3, 7)}, 120)
 
 
+@pytest.mark.slow
 def test_a_forged_policy_is_refused(main, spare, certs):
     mirror_once(main, spare, certs)
     commands = "open %s certs=%s\n" % (spare.cluster, os.environ["KHO_CERTS"])

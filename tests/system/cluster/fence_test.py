@@ -85,6 +85,7 @@ def test_a_promotion_is_refused_while_the_source_may_take_writes(main, spare, ce
     assert service_codes(spare, certs) == service_codes(spare, certs, "orders") == {"OK"}
 
 
+@pytest.mark.slow
 def test_a_fence_and_a_promotion_do_what_their_plans_say(main, spare, certs):
     main.kho("collection", "create", "dropped")
     main.kho("collection", "drop", "dropped", "--yes")

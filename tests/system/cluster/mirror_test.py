@@ -198,6 +198,7 @@ def test_takeover_failover_and_failback(main, spare, mirror):
     check_equal(records(spare, "people"), records(main, "people"), "the spare site is a mirror again")
 
 
+@pytest.mark.slow
 def test_a_replaced_collection_of_the_old_source_cannot_take_over_the_promoted_one(main, spare):
     main.kho("collection", "create", "notes")
     main.kho("mirror", "sync", "notes", *to(spare))

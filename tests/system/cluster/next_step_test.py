@@ -135,6 +135,7 @@ def test_a_filling_volume_of_backups_is_a_warning_until_it_has_room_again(cluste
                 if one["code"] == "volume_filling"] == expected
 
 
+@pytest.mark.slow
 def test_no_move_begins_unless_its_receivers_have_disk_space(clusters):
     cluster = clusters.loopback("a")
     for key in range(16):
@@ -164,6 +165,7 @@ def restart_with_free_space(cluster, node, free_mb):
     wait_for("the node's room", lambda: (cluster.status()[node.name]["stats"] or {}).get("disk_free") == free_mb << 20)
 
 
+@pytest.mark.slow
 def test_no_restore_begins_that_would_fill_a_cluster_in_use(clusters):
     node = clusters.member("a", options=("--reserve", "500M"), environment=poor_disk(KHO_DISK_FREE_MB="900"))
     cluster = clusters.of([node])

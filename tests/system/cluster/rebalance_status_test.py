@@ -58,6 +58,7 @@ def copying(members):
     return (text, report) if " per second" in text and "bytes_per_second" in report else None
 
 
+@pytest.mark.slow
 def test_status_reports_the_progress_and_the_nodes_that_block_it(members):
     a, _, _, d = members
     say("the rebalance makes progress")

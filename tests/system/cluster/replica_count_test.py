@@ -69,6 +69,7 @@ def test_no_call_fails_while_the_count_rises(clusters, settings):
     story.check_history()
 
 
+@pytest.mark.slow
 def test_holds_ledgers_and_the_trash_follow(clusters):
     members = clusters.of([clusters.member(name) for name in "abc"], partitions=64)
     for name, options in ("cache", ["--replicas", "1"]), ("old", ["--replicas", "3"]):

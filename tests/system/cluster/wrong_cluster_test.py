@@ -5,6 +5,8 @@ own addresses."""
 import re
 import subprocess
 
+import pytest
+
 from harness import KHO, NODE, STATUS, await_replicas, path, run, say, start_subprocess, wait_for
 
 
@@ -36,6 +38,7 @@ def puts_and_gets(ours, expect):
             break
 
 
+@pytest.mark.slow
 def test_no_data_crosses_between_clusters_that_share_addresses(clusters):
     # With TLS, the handshake would fail before the cluster IDs are compared.
     ours, theirs = [clusters.local(directory=name, secure=False)

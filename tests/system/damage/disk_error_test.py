@@ -21,6 +21,7 @@ def fail_writes(name):
     os.symlink(str(getattr(errno, name)), path("error"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ADVICE)
 def test_log_names_the_error_and_the_remedy(clusters, name):
     node = clusters.member("c", environment=failing_disk())

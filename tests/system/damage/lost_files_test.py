@@ -29,6 +29,7 @@ def replace(file):
     os.rename(path("copy"), file)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("harm, pattern", [(os.unlink, "*"),
                                            (replace, "segment-*[!w]")])
 def test_the_records_survive_if_all_nodes_lose_their_files(clusters, harm, pattern):

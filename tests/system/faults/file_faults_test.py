@@ -146,6 +146,7 @@ def take_copy(cluster):
     return found
 
 
+@pytest.mark.slow
 def test_a_backup(cluster, sweep, settle_derived_files):
     """It saves a policy and a ledger, ends the old chain of the records, and starts a new one."""
     load(cluster, "records", range(200), "first")

@@ -50,6 +50,7 @@ def test_export_feed_verification_and_import_finish(remote):
     assert remote.kho("get", "copy", "scan").out == SCAN
 
 
+@pytest.mark.slow
 def test_backup_and_restore_finish(remote):
     remote.afar("backup", "create", "backup", "--unencrypted")
     remote.afar("restore", "backup", "records", "--as", "restored", "--yes")

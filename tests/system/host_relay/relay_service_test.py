@@ -26,6 +26,7 @@ def replace(clusters, old):
 
 # --- One service ---
 
+@pytest.mark.slow
 def test_job_with_other_limits_shares_no_relay_with_a_service(connect):
     jobs = ["os.nice(1)",
             "os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))",
@@ -88,6 +89,7 @@ def test_full_relay_leaves_further_workers_to_another(connect):
     assert result.text.split() == ["64"] * 31 + ["2"] * 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_noticed", [False, True])
 def test_only_new_workers_use_a_cluster_that_has_replaced_the_old_one(connect, clusters, has_noticed):
     del os.environ["KHO_CERTS"], os.environ["KHO_CLUSTER"]

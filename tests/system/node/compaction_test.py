@@ -5,6 +5,8 @@ import glob
 import os
 import signal
 
+import pytest
+
 from harness import STATUS, say, wait_for
 
 MIB = 1 << 20
@@ -14,6 +16,7 @@ KEYS, ROUNDS = 12, 16
 FILES_MAX = 5
 
 
+@pytest.mark.slow
 def test_compaction_frees_space_and_survives_a_kill(clusters):
     node = clusters.member("one", options=("--compact-rate", "1G", "--reserve", "64M"))
     kho = clusters.of([node]).kho

@@ -63,6 +63,7 @@ def test_500_secured_clients_connect_at_once(clusters):
     start_crowd(clusters.loopback(), 500, 300, 200000).wait(within=480)
 
 
+@pytest.mark.slow
 def test_ok_to_stop_waits_until_clients_have_reconnected(clusters):
     members = clusters.loopback()
     a, b, _ = members

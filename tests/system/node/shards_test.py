@@ -43,6 +43,7 @@ def refused(data, *options, code, expected_texts):
         assert word in result.text, "%s is named: %s" % (word, result)
 
 
+@pytest.mark.slow
 def test_records_of_both_shards_survive_kills_and_a_wipe(cluster):
     say("records are put, read, listed and deleted while a node dies and comes back")
     load = Program(os.path.join(BIN, "system_load"), "--cluster", cluster.seeds(), "--collection", "records",

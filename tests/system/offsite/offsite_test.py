@@ -175,6 +175,7 @@ def set_locks(period, *scope):
     run("mc", "retention", "set", *scope, "compliance", period, "store/kho-offsite", within=180)
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not shutil.which("strace"), reason="it needs strace")
 def test_a_fetched_copy_survives_a_power_cut():
     create("lock-readers", *POINT)

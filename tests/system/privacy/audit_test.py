@@ -229,6 +229,7 @@ def test_admin_who_turns_auditing_off_for_a_moment_appears_in_the_answer(site):
     assert "turned off" in run(KHO, "audit", "who", "audit", "people", KEY, expect=8).text, "the table has them too"
 
 
+@pytest.mark.slow
 def test_archive_stays_complete_through_full_logs_and_cluster_changes(clusters, site, one_day):
     site.kho("put", "people", KEY, VALUE, certs="pki/service/civil")
     await_replicas(site)
@@ -318,6 +319,7 @@ def test_old_directory_of_a_replaced_node_has_left_but_not_the_node(site):
     assert "Replace a whole collection" in " ".join(text.split()), "a missing separator has a remedy: " + text
 
 
+@pytest.mark.slow
 def test_lost_and_unreadable_parts_of_a_log_are_reported_as_gaps(site):
     site.kho("put", "people", KEY, VALUE, certs="pki/service/civil")
     collect(site)

@@ -114,6 +114,7 @@ def copy_with_erasures(main):
     main.kho("import", "next", "citizens.kho", "--reinstate")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("drops", [0, 1, 2], ids=["in use", "in the trash", "deleted"])
 def test_a_copy_brings_back_nobody_who_was_erased_after_its_export(main, drops):
     copy_with_erasures(main)

@@ -152,6 +152,7 @@ def test_receipt_completes_only_when_no_file_holds_an_erased_value(clusters, clu
     assert "audit log" in removal and "destroyed" not in removal, "only its log is missed: " + removal
 
 
+@pytest.mark.slow
 def test_node_is_not_removed_before_its_audit_log_is_collected(clusters, cluster):
     run(KHO, "cert", "issue", "auditor", "main", "--ca", "pki")
     for auditor in "former", "main":
@@ -211,6 +212,7 @@ def test_cancelled_join_leaves_neither_records_nor_audit_entries_behind(clusters
     assert len(records(cluster, "citizens")) == len(PEOPLE) * len(FIELDS)
 
 
+@pytest.mark.slow
 def test_lost_data_directory_keeps_receipts_open_until_it_is_destroyed(clusters, cluster):
     write(cluster, 1)
     e = add_node(clusters, cluster, "e")

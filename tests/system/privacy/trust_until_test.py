@@ -3,12 +3,15 @@
 import shutil
 from pathlib import Path
 
+import pytest
+
 from copies import records
 from harness import KHO, PROBE, moment, path, run
 
 KEY = "--key-file", "backup.keys"
 
 
+@pytest.mark.slow
 def test_a_restore_ignores_all_that_a_thief_has_done(clusters):
     robbed = clusters.local(None, service=False)
     run(KHO, "key", "add", KEY[1])

@@ -163,6 +163,7 @@ def test_listing_reads_no_record(cluster):
         (ACCESS_KEY, ["looked_up"])]
 
 
+@pytest.mark.slow
 def test_erased_keys_leave_the_table(cluster, gateway):
     """Without any listing, no byte of an erased key stays in the table, which only its owner can read."""
     keys = ["%d/citizen-%05d-end" % (number % 2, number * 7919 % 10007) for number in range(6000)]

@@ -60,6 +60,7 @@ def begin_download(gateway, head):
     return response
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("secrets", [{}, {ACCESS_KEY: SECRET[::-1]}, {ACCESS_KEY: SECRET + " buckets=other"}],
                          ids=["deleted", "new-secret", "limited"])
 def test_a_revocation_ends_the_requests_of_its_key(cluster, gateway, secrets):
@@ -116,6 +117,7 @@ def test_a_revocation_stops_a_copy_and_a_batch_of_deletes(cluster, gateway, requ
     cluster.kho("get", "files", "copy", "-", expect=1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("loss", ["revoked", "revoked-while-stopped", "removed-while-stopped"])
 def test_a_gateway_without_a_valid_certificate_keeps_no_table(cluster, loss):
     certs = cluster.spare_certs.pop()

@@ -33,6 +33,7 @@ def begin_copy(gateway, key, headers=()):
     return connection
 
 
+@pytest.mark.slow
 def test_copy_outlasts_the_read_timeout(cluster, gateway):
     began = time.monotonic()
     result = gateway.client(read_timeout=6).copy_object(

@@ -36,6 +36,7 @@ def on_terminal(*args, answers=()):
     return process.wait(), output.decode()
 
 
+@pytest.mark.slow
 def test_keys_keep_their_passphrases_and_only_the_command_line_asks(clusters):
     create = KHO, "ca", "create", "pki", "--admin", "lan", "--node", "a", "--passphrase"
     assert "set KHO_CA_PASSPHRASE" in run(*create, expect=2).text
@@ -68,6 +69,7 @@ def test_the_guide_encrypts_an_existing_ca(clusters):
     assert encrypted() == ["admin/lan/key.pem", "ca-key.pem"]
 
 
+@pytest.mark.slow
 def test_the_playbook_gives_the_ca_of_etcd_the_same_passphrase():
     need_cryptography()
     issue = SYSTEM_PYTHON, ROOT + "/node/dist/ansible/etcd_ca.py", "pki/etcd", "holders.json", "issue", "ops jobs"

@@ -71,6 +71,7 @@ def is_revoked(cluster, certs):
     return result.code != 0
 
 
+@pytest.mark.slow
 def test_revoking_an_earlier_certificate_revokes_the_holder(site):
     earlier, later = site.issue(GATE), site.issue(GATE)
     site.main.kho("cert", "revoke", earlier)

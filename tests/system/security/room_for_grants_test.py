@@ -39,6 +39,7 @@ def try_grant(cluster, rights):
                        expect=None)
 
 
+@pytest.mark.slow
 def test_plan_knows_the_room_and_a_full_map_can_revoke_and_rebalance(clusters):
     cluster = clusters.loopback()
     room = room_of(cluster)

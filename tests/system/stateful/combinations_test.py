@@ -167,12 +167,14 @@ def test_a_restore_of_keys_obeys_the_retention(clusters, authority):
     assert not main.collections["orders"].records
 
 
+@pytest.mark.slow
 def test_a_hold_survives_a_restore_and_the_retention(clusters, authority):
     main = play(clusters, authority, parse(
         "set people retention 1s; hold case people 1; back_up; lose; restore_cluster; expire")).main
     assert (set(main.holds["case"].records), main.collections["people"].records) == ({"1/a", "1/b"}, {})
 
 
+@pytest.mark.slow
 def test_services_keep_their_access_after_a_take_over(clusters, authority):
     main = play(clusters, authority, parse(
         "back_up; revoke_grant tax people; take_over people latest; write registry people 1/a")).main
@@ -186,6 +188,7 @@ def test_a_revoked_admin_stays_revoked_after_a_total_loss(clusters, authority):
     assert main.revoked == {"minh"}
 
 
+@pytest.mark.slow
 def test_an_erased_record_neither_returns_nor_stays_in_the_old_copy(clusters, authority):
     main = play(clusters, authority, parse(
         "back_up; take_over people latest; erase dpo people 1; take_over people 1; undrop people; back_up; lose;"

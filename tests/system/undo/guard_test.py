@@ -58,6 +58,7 @@ def revives(office, writer, is_new, stop, mutation):
     return citizen + "/a" in office.people()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("writer, is_new, stop, mutation", (
     ("import", True, "BEFORE_ADMISSION", "ledger_read_once"),
     ("import", True, "AFTER_ADMISSION", "placeholder_omitted"),

@@ -311,6 +311,7 @@ def test_a_reverted_record_gets_no_expiry_time_but_its_own(office):
     assert [office.civil.stat("people", key).expires for key in ("name", "permit")] == [None, expires]
 
 
+@pytest.mark.slow
 def test_reverted_and_restored_records_keep_their_age(office):
     """They end when their originals would have, whatever the retention is by then, and also in a copy."""
     def expire(name, retention):

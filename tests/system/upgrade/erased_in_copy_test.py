@@ -176,6 +176,7 @@ def test_a_marker_outlasts_a_distrust(stored):
     assert moved.keys("look") == ["p2", "p3"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way", ("mirror", "restore"))
 def test_another_cluster_gets_the_markers(stored, new, way):
     moved, target = stored("moved-aside"), new()
@@ -190,6 +191,7 @@ def test_another_cluster_gets_the_markers(stored, new, way):
     assert target.keys("look") == ["p2", "p3"]
 
 
+@pytest.mark.slow
 def test_the_first_sync_repairs_a_mirrored_copy_and_spreads_no_erasure_of_a_copy_alone(stored):
     site = stored("mirrored")
     target, = site.others
@@ -256,6 +258,7 @@ def test_two_copies_that_have_outlived_their_original_do_not_block_each_other(st
     assert [site.keys(name) for name in ("one", "two", "cases")] == [["p2", "p3"]] * 3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way", ("mirror", "restore"))
 def test_an_erasure_among_copies_applies_once_their_original_has_arrived(stored, new, way):
     site, other = stored("copy"), new()

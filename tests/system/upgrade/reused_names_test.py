@@ -58,6 +58,7 @@ def test_the_state_has_not_changed():
     assert hashlib.sha256(STATE.read_bytes()).hexdigest() == "eaa14cc3ad6afd980c0cd690d3f556290e722d6fcca08598390da74f8c9e44f0"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("repairer", ["command", "daemon"])
 def test_stored_names_stay_in_their_families(clusters, repairer):
     set_date(unpack_archive(STATE)["time"] + 60)
