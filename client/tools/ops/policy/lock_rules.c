@@ -13,7 +13,7 @@
 #include "client/tools/ops/policy/policy.h"
 #include "client/tools/ops/repair/repair_run.h"
 
-static_assert((int)OBJECT_LOCKED_UPLOAD_MAX_S == (int)LOCK_UPLOAD_MAX_S);
+static_assert((uint64_t)OBJECT_LOCKED_UPLOAD_MAX_S == (uint64_t)LOCK_UPLOAD_MAX_S);
 
 int lock_rules_check(const struct kho_map *map, const struct kho_collection_info *present,
                      const struct kho_collection_info *wanted, struct ops_error *error)

@@ -68,6 +68,7 @@ int cache_file_read(const struct catalog *catalog, const char *kind, const char 
 int cache_file_write(const struct catalog *catalog, const char *kind, const char *name,
                      const void *header, size_t header_len, const void *rest, size_t rest_len)
 {
+    KHO_ASSERT(header_len > 0);
     struct encrypted_writer *encrypter = NULL;
     struct atomic_file file;
     char *path = cache_path(catalog, kind, name);
