@@ -11,7 +11,7 @@ format            ci     clang-format, and the static checks of shell, Python, G
 features          ci     the system tests of every feature
 newcomer          ci     the quick tier and its lengthy tests, without privileges, in an awkward environment
 upgrade           ci     an upgrade from the last release, under load
-asan              ci     unit tests and fuzz replays with ASan and UBSan
+asan              ci     the unit tests of the node and libkho with ASan and UBSan; in the full tier, all others and the fuzz replays
 tsan              ci     the unit tests of threads with ThreadSanitizer; in the full tier, also the system tests
 docs              ci     the guides and the reference build into a site without a broken link
 abi               ci     the binary interface of libkho is unchanged, and no program needs too new a library
@@ -79,10 +79,16 @@ build_locked() {
     } 9>"$1/lock"
 }
 
-# Only the full tier runs the programs and the simulator with ASan.
+# Prints the unit tests that CI runs with ASan: those of the node and of libkho, unless they repeat their steps over much data.
+asan_unit_tests() {
+    find tests/unit/node tests/unit/client/lib -name '*_test.c' -printf '%f\n' | sed 's/\.c$//' |
+        grep -vE '^(compaction|compaction_throttle|index|footer_load|census|startup|startup_memory)_test$'
+}
+
+# Only the full tier builds the tools, the programs and the simulator with ASan.
 build_asan() {
-    local targets='tests/unit/all tests/fuzz/all'
-    [ "$tier" != full ] || targets=''
+    local targets=''
+    [ "$tier" = full ] || targets=$(asan_unit_tests | sed 's/^/unit_/' | xargs)
     build_locked "$asan" "$targets" --preset asan
 }
 
@@ -223,13 +229,11 @@ stage_models() {
     run_ctest "$release" -L model -LE model-long
 }
 
-# CI runs the unit tests that repeat their steps over much data only in the release build.
 stage_asan() {
-    local names='placement_(many|servers)|backup_core|hunt|compaction|compaction_throttle|index|footer_load|census|startup_memory'
-    local repetitive=(-E "^unit\\.($names)_test\$")
-    [ "$tier" != full ] || repetitive=()
+    local selected=(-L 'unit|fuzz')
+    [ "$tier" = full ] || selected=(-R "^unit\\.($(asan_unit_tests | paste -sd '|'))\$")
     build_asan
-    run_ctest "$asan" -L 'unit|fuzz' "${repetitive[@]}" -j $(($(job_count) + 1)) # Some of them mostly wait.
+    run_ctest "$asan" "${selected[@]}" -j $(($(job_count) + 1)) # Some of them mostly wait.
 }
 
 stage_tsan() {

@@ -445,7 +445,7 @@ static int apply_entry(const char *key)
     const struct kho_item item = {.key = key,
                                   .key_len = strlen(key),
                                   .condition = KHO_IF_NEWER,
-                                  .version = {record_of(key, NULL).version.counter}};
+                                  .version = {.counter = record_of(key, NULL).version.counter}};
     const struct kho_erasure erasure = {.collection = VAULT, .items = &item, .count = 1};
     return wait_status(s->client, &call, submit_erase(&call, s->client, &erasure, 10000));
 }
