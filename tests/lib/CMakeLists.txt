@@ -11,6 +11,14 @@ target_link_libraries(kho_test_lib PRIVATE kho_flags PUBLIC kho_node_core kho_se
 add_library(kho_test_archive STATIC archive_site.c)
 target_link_libraries(kho_test_archive PRIVATE kho_flags PUBLIC kho_ops)
 
+if(KHO_SANITIZE STREQUAL thread)
+  add_library(kho_visible_close STATIC visible_close.c)
+  set_target_properties(kho_visible_close PROPERTIES POSITION_INDEPENDENT_CODE ON)
+  target_link_libraries(kho_visible_close PRIVATE kho_flags_plain ${CMAKE_DL_LIBS})
+  target_link_libraries(kho_flags INTERFACE $<BUILD_LOCAL_INTERFACE:kho_visible_close>)
+  target_link_options(kho_flags INTERFACE LINKER:--undefined=syscall)
+endif()
+
 add_test(NAME layering COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/layering ${PROJECT_BINARY_DIR})
 add_test(NAME layering.rules COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/layering-test ${CMAKE_C_COMPILER})
 add_test(NAME option-names COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/option-names)
