@@ -76,7 +76,7 @@ static void key_op_fail(struct client *client, struct key_op *key_op, struct kho
 static const uint16_t successors[] = {
     [KEY_OP_UNRESOLVED] = TO(QUEUED) | TO(ENDED),
     [KEY_OP_QUEUED] = TO(STARTING) | TO(QUEUED) | TO(ENDED),
-    [KEY_OP_STARTING] = TO_BALLOT | TO(READING),
+    [KEY_OP_STARTING] = TO_BALLOT | TO(READING) | TO(WITHDRAWN),
     [KEY_OP_AWAITING_CLOCKS] = TO_ALWAYS | TO(PREPARING),
     [KEY_OP_PREPARING] = TO_ALWAYS | TO(PROPOSING) | TO(READING_PARENT) | TO(BACKING_OFF),
     [KEY_OP_READING_PARENT] = TO_ALWAYS | TO(PROPOSING),
@@ -227,9 +227,11 @@ static void transition_to_preparing(struct client *client, struct key_op *key_op
         return;
     }
 
-    /* A run may have formed before its collection was locked. It shrinks to its first put (R20). */
+    /* A run may have formed before its collection was locked. Its puts then take turns (R20). */
     if (ballot_superseded(key_op) > 0 && key_op->call->lock.period_s != 0) {
-        key_op_abort(client, key_op, KHO_ELOCKED);
+        key_op_withdraw(client, key_op);
+        key_op_enqueue(client, key_op);
+        key_queue_leave_run(client, key_op);
         return;
     }
 

@@ -185,3 +185,15 @@ void key_queue_leave(struct client *client, struct key_op *key_op)
            !kv_call_is_write(KHO_CONTAINER_OF(next->waiters.next, struct key_op, link)->call))
         queue_push(&client->ready_key_ops, queue_pop(&next->waiters));
 }
+
+void key_queue_leave_run(struct client *client, struct key_op *last)
+{
+    KHO_ASSERT(last->bucket_link != NULL && !key_op_in_doubt(last));
+    run_drop_ended(last->run);
+    if (run_superseded(last) == 0) {
+        queue_push(&client->ready_key_ops, &last->link);
+        return;
+    }
+    key_queue_leave(client, last);
+    queue_push_front(&key_queue_front(client, last)->waiters, &last->link);
+}

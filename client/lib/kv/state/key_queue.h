@@ -20,5 +20,8 @@ void key_queue_leave(struct client *client, struct key_op *key_op);
 /* Grows the hash table of key queues for `more` additional writes. Returns -ENOMEM only if there is
  * no table yet and none can be allocated, and 0 otherwise. */
 int key_queue_reserve(struct client *client, uint32_t more);
+/* Lets the earlier puts of a run go first. `last` is queued, has the front and is not in doubt. It
+ * gets the next turn after them, for itself alone. */
+void key_queue_leave_run(struct client *client, struct key_op *last);
 
 #endif
