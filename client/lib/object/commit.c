@@ -145,21 +145,41 @@ static int head_examine(struct object_store *store, const struct object_conditio
     return status;
 }
 
+/* Gets the nodes' time from the version of a tombstone, under the key of a part that no upload has.
+ * A full index stores none, so this machine's clock then stands in. */
+static int nodes_time(struct object_store *store, struct object_name name,
+                      const struct kho_id *upload, uint64_t *ret_ms)
+{
+    struct object_key key;
+    struct kho_result tombstone;
+    object_key_part(name, store->separator, upload, 0, &key);
+    const int status = object_record_write(
+        store, KHO_OP_DEL, &(struct kho_item){.key = key.bytes, .key_len = key.len}, &tombstone);
+    if (status != 0)
+        return status == KHO_EINDOUBT ? KHO_EUNAVAILABLE : status;
+    *ret_ms =
+        tombstone.version.counter != 0 ? object_version_ms(tombstone.version) : wall_clock_ms();
+    return 0;
+}
+
 /* Step 3. It aborts an upload whose chunks would be unlocked before its head (R20). */
 static int upload_check(struct object_store *store, struct object_name name,
                         const struct kho_id *upload, struct kho_version age_of)
 {
-    const uint64_t head_ms = age_of.counter != 0 ? aged_born_ms(age_of) : wall_clock_ms();
     const uint64_t allowed_ms = kho_min(store->locked_for_s, OBJECT_LOCKED_UPLOAD_MAX_S) * 1000;
-    uint64_t began_ms = 0;
-    const int status = marker_date(store, name, upload, &began_ms);
+    uint64_t head_ms = aged_born_ms(age_of), began_ms = 0;
+    int status = store->locked_for_s != 0 && age_of.counter == 0
+                     ? nodes_time(store, name, upload, &head_ms)
+                     : 0;
+    if (status == 0)
+        status = marker_date(store, name, upload, &began_ms);
     if (status != 0 || store->locked_for_s == 0 || head_ms <= began_ms + allowed_ms)
         return status;
 
     (void)marker_delete(store, name, upload); /* otherwise the sweep deletes it */
     return object_fail(store, KHO_ENOUPLOAD,
                        "the upload has taken longer than the collection's lock or than 8 days; "
-                       "check this machine's clock, and upload faster or lengthen the lock");
+                       "upload faster or lengthen the lock");
 }
 
 /* Gets the version that a later tombstone of the name will be above. */
