@@ -79,8 +79,11 @@ static const struct head *head_of_step(const struct follower *follower, const st
     if (new.counter != old.counter ? new.counter < old.counter : new.writer <= old.writer)
         return NULL;
 
-    if (follower->step == FOLLOWER_CHUNKS)
-        return one->fetched || head_has_value(&one->head, &one->in_copy.record) ? NULL : &one->head;
+    if (follower->step == FOLLOWER_CHUNKS) {
+        const bool has_chunks =
+            !follower->is_locked && head_has_value(&one->head, &one->in_copy.record);
+        return one->fetched || has_chunks ? NULL : &one->head;
+    }
 
     /* If both heads belong to the same upload, the old chunks are still in use. */
     return kho_id_equal(&one->head.decoded.upload, &one->in_copy.decoded.upload) ? NULL

@@ -37,6 +37,7 @@ struct follower {
      * chunks that it has, and delete those that it no longer needs. */
     struct remote *copy_remote;
     const char *copy;
+    bool is_locked; /* a head that is written back may then have got lost chunks back */
 
     /* Private state. */
     enum follower_step step;

@@ -26,7 +26,8 @@ void pages_init(struct pages *pages, struct remote *remote,
                             .cursor = *from,
                             .follower = {.remote = remote,
                                          .collection = collection->name,
-                                         .separator = collection->separator},
+                                         .separator = collection->separator,
+                                         .is_locked = collection->locked_for_s != 0},
                             .follows = follows};
 }
 

@@ -599,7 +599,27 @@ static int is_as_planned(const struct object *current, void *arg)
     return counter == key->live_version.counter ? 0 : -ESTALE;
 }
 
-/* A locked object keeps its head, so this only checks that it is whole again. */
+/* Writes a head back with its age. Backups and mirrors follow only the heads, so they would
+ * otherwise keep the object with its hole. */
+static int head_touch(struct restore_keys *keys, const struct restored_key *key)
+{
+    struct kho_completion got;
+    int rc = object_record_read(&keys->store, KHO_OP_GET, key->saved.key, key->saved.key_len, &got);
+    if (rc == 0) {
+        const struct kho_item item = {.key = key->saved.key,
+                                      .key_len = key->saved.key_len,
+                                      .value = got.records->value,
+                                      .value_len = got.records->value_len,
+                                      .expires_s = got.records->expires_s,
+                                      .condition = KHO_IF_VERSION_KEEP_AGE,
+                                      .version = got.records->version};
+        rc = object_record_write(&keys->store, KHO_OP_PUT, &item, NULL);
+    }
+    kho_completions_release(&got, 1);
+    return rc == KHO_ECHANGED ? 0 : rc; /* the sweep has just done the same */
+}
+
+/* A locked object keeps its head, so this checks that it is whole again. */
 static int confirm_mended(struct restore_keys *keys, const struct restored_key *key,
                           struct ops_error *error)
 {
@@ -611,6 +631,8 @@ static int confirm_mended(struct restore_keys *keys, const struct restored_key *
     int rc = key->upload_status;
     if (rc == 0)
         rc = object_chunks_find(&keys->store, name_of(key), &live);
+    if (rc == 0)
+        rc = head_touch(keys, key);
     return rc == KHO_ENOTFOUND ? fail_partial(key, error) : fail(key, rc, error);
 }
 
