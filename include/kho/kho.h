@@ -407,6 +407,11 @@ enum kho_collection_state {
 /* A collection in the trash has this prefix and its id as its name, such as "kho.trash.17". */
 #define KHO_TRASH_PREFIX "kho.trash."
 
+/* When a collection's lock was set and lengthened. Only kho interprets it. */
+struct kho_lock_history {
+    uint8_t bytes[16];
+};
+
 struct kho_collection_info {
     const char *name;
     uint32_t id;
@@ -451,7 +456,8 @@ struct kho_collection_info {
      * Here and in `retention_s`, a multiple of 365.25 days is rounded up to whole days, so that it
      * never ends before the anniversary. */
     uint64_t locked_for_s;
-    uint64_t reserved[3]; /* must be zero */
+    struct kho_lock_history lock_history; /* leave it zero; restores and mirrors pass it on */
+    uint64_t reserved[1];                 /* must be zero */
 };
 
 struct kho_cluster_info {

@@ -85,9 +85,8 @@ static void encode_again(const struct map *map)
                               .security = map->security};
     struct map again;
     const size_t length = map_size(&parts);
-    KHO_ASSERT(length - features_size(map->feature_level, map->names) ==
-               map->length - kho_load16(map->bytes + 6));
-    if (length > KHO_MAP_SIZE_MAX)
+    KHO_ASSERT(length - map_additions_size(&parts) == map->length - kho_load16(map->bytes + 6));
+    if (length > KHO_MAP_SIZE_MAX || map_additions_size(&parts) > ADDITIONS_MAX)
         return;
     map_encode(&parts, g_again);
     KHO_ASSERT(map_decode(g_again, length, &again) == 0);

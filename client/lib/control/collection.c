@@ -207,8 +207,11 @@ static int settings_apply(struct map_update_parts *parts, struct map_collection 
         collection->unaudited = settings->unaudited;
     if ((which & KHO_SET_COMPRESSION) != 0)
         collection->zstd = settings->zstd;
-    if ((which & KHO_SET_LOCK) != 0 && before.kind == KHO_COLLECTION_ORDINARY)
+    if ((which & KHO_SET_LOCK) != 0 && before.kind == KHO_COLLECTION_ORDINARY) {
         collection->locked_for_s = settings->locked_for_s;
+        if (!lock_history_is_empty(settings->lock_history))
+            collection->lock_history = settings->lock_history;
+    }
 
     /* A sealed hold must not change (R14.7), but repeating its present settings is no error. */
     bool changed = collection->retention_s != before.retention_s ||
@@ -383,6 +386,7 @@ static struct map_collection settings_convert(const struct kho_collection_info *
         .retention_s = settings->retention_s,
         .locked_for_s =
             settings->kind == KHO_COLLECTION_ORDINARY ? (uint32_t)settings->locked_for_s : 0,
+        .lock_history = settings->lock_history,
         .keep_deletes_s = settings->keep_deletes_s,
         .expiry = (uint8_t)settings->expiry};
     memcpy(collection.name, settings->name, strlen(settings->name));

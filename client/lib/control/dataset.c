@@ -199,8 +199,10 @@ static void rules_inherit(struct map_update_parts *parts, struct map_collection 
 
     /* The incoming records keep their lock, and lock_draft_finish() decides on the pin. */
     collection->pinned = own.pinned;
-    if (period_ms(own.locked_for_s) > period_ms(holder->locked_for_s))
+    if (period_ms(own.locked_for_s) >= period_ms(holder->locked_for_s)) {
         collection->locked_for_s = own.locked_for_s;
+        collection->lock_history = own.lock_history;
+    }
 
     /* The flag lets the collection continue the holder's backups, although its id differs. */
     collection->inherited = true;

@@ -22,6 +22,23 @@ static const struct map_collection *draft_find_name(const struct map_update_part
     return NULL;
 }
 
+/* A copy that is being filled or mirrored takes the history that comes with its lock. Any other
+ * collection writes its own. */
+static struct kho_lock_history history_after(const struct map_collection *before,
+                                             const struct map_collection *after, uint64_t now_ms)
+{
+    const bool is_new = before->id == 0;
+    if (after->locked_for_s == 0 || (is_new && after->state == KHO_COLLECTION_LIVE))
+        return (struct kho_lock_history){0};
+
+    const bool is_own = before->pinned || before->state == KHO_COLLECTION_LIVE;
+    if (is_new || (!is_own && !lock_history_equal(after->lock_history, before->lock_history)))
+        return after->lock_history;
+    return after->locked_for_s == before->locked_for_s
+               ? before->lock_history
+               : lock_history_extend(before->lock_history, before->locked_for_s, now_ms);
+}
+
 /* Checks and pins a collection of the draft. `before` is zeroed if it is new. */
 static int collection_finish(const struct map_update_parts *parts,
                              const struct map_collection *before, struct map_collection *after)
@@ -51,7 +68,7 @@ static int collection_finish(const struct map_update_parts *parts,
     return is_set && !after->pinned ? KHO_ELOCKED : 0;
 }
 
-int lock_draft_finish(struct map_update_parts *parts)
+int lock_draft_finish(struct map_update_parts *parts, uint64_t now_ms)
 {
     const struct map *map = parts->before;
     for (uint32_t i = 0; i < parts->parts.collection_count; i++) {
@@ -60,6 +77,7 @@ int lock_draft_finish(struct map_update_parts *parts)
         const int status = collection_finish(parts, &before, &parts->collections[i]);
         if (status != 0)
             return status;
+        parts->collections[i].lock_history = history_after(&before, &parts->collections[i], now_ms);
     }
 
     for (uint32_t i = 0; map->has_locks && i < map->collection_count; i++) {

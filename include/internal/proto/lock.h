@@ -110,4 +110,13 @@ static inline uint64_t lock_end_ms(struct lock lock, struct lock_date date)
     return date.born_ms + period_ms(lock.period_s) + upload_s * 1000;
 }
 
+/* Returns true if the lock of a record with this date had a gap (lock_history.h) at the time of
+ * `version`, so that an erasure from then applies to it. The record must have a lock. */
+static inline bool lock_had_gap(struct lock lock, struct kho_lock_history history,
+                                struct lock_date date, struct version version)
+{
+    return lock_history_has_gap(history, lock_end_ms(lock, date) - period_ms(lock.period_s),
+                                version.counter >> KHO_COUNTER_TIME_BITS);
+}
+
 #endif

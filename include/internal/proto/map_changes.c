@@ -225,7 +225,8 @@ static void collections_compare(struct changes *changes)
             old.keep_deletes_s != collection.keep_deletes_s ||
             old.quota_bytes != collection.quota_bytes)
             add(changes, "settings of collection '%s' changed", collection.name);
-        if (old.locked_for_s != collection.locked_for_s)
+        if (old.locked_for_s != collection.locked_for_s ||
+            !lock_history_equal(old.lock_history, collection.lock_history))
             add(changes, "collection '%s' locked for %u s", collection.name,
                 collection.locked_for_s);
     }
@@ -483,12 +484,18 @@ static void privacy_compare(struct changes *changes)
     auditors_compare(changes, &after->security, &before->security, "added");
 }
 
+/* Returns the size of the additions without the rows of names and locks. */
+static size_t features_own_size(const struct map *map)
+{
+    return kho_load16(map->bytes + 6) - features_size(0, map->names) -
+           features_locks_size(map->locks.count);
+}
+
 static void features_compare(struct changes *changes)
 {
     const struct map *before = changes->before, *after = changes->after;
     if (before->feature_level != after->feature_level ||
-        kho_load16(before->bytes + 6) - features_size(0, before->names) !=
-            kho_load16(after->bytes + 6) - features_size(0, after->names))
+        features_own_size(before) != features_own_size(after))
         add(changes, "features changed to the level %u", after->feature_level);
 }
 

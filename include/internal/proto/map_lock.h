@@ -42,6 +42,9 @@ static inline const char *map_lock_refusal(const struct map_collection *before,
         return "it drops a locked collection";
     if (period_ms(after->locked_for_s) < period_ms(before->locked_for_s))
         return "it shortens the lock of a collection";
+    if (after->locked_for_s == before->locked_for_s &&
+        !lock_history_equal(after->lock_history, before->lock_history))
+        return "it changes the history of a lock";
 
     const bool is_trashed = after->state == KHO_COLLECTION_TRASHED;
     const bool was_closed = before->fenced || before->state != KHO_COLLECTION_LIVE;

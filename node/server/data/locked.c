@@ -2,6 +2,8 @@
  * from the ballot is never too short, and a client that knows better supplies the origin. */
 #include "node/server/data/locked.h"
 
+#include <internal/base/family.h>
+
 #include "node/server/data/vouched.h"
 
 static bool is_running(const struct server *server, struct lock lock, struct lock_date date)
@@ -82,7 +84,18 @@ static int check_admin_write(struct conn *conn, struct lock lock, const struct s
 
     const struct version parent = lineage_decode(record->lineage).parent;
     const struct lock_date replaced = {lock_born_ms(parent), class};
-    return version_is_zero(parent) || is_running(server, lock, replaced) ? KHO_ELOCKED : 0;
+    if (version_is_zero(parent))
+        return KHO_ELOCKED;
+    if (!is_running(server, lock, replaced))
+        return 0;
+
+    /* The tombstone that applies an entry of the ledger has that entry's version as its origin. */
+    const struct kho_lock_history history =
+        map_lock_history(store_map(server->store), record->collection);
+    return record_is_tombstone(record) && record_has_earlier_origin(record) &&
+                   lock_had_gap(lock, history, replaced, record_origin(record))
+               ? 0
+               : KHO_ELOCKED;
 }
 
 int locked_check_write(struct conn *conn, struct lock lock, const struct store_entry *entry,
@@ -96,6 +109,22 @@ int locked_check_write(struct conn *conn, struct lock lock, const struct store_e
         status = check_admin_write(conn, lock, entry);
     server->writes_locked += status == KHO_EDENIED || status == KHO_ELOCKED;
     return status;
+}
+
+bool locked_entry_is_dated_back(const struct server *server, uint32_t ledger, struct version entry)
+{
+    const struct map *map = store_map(server->store);
+    struct map_collection own, other;
+    if (map->locks.count == 0 || !map_find_collection(map, ledger, &own))
+        return false;
+
+    MAP_FOREACH_CANDIDATE (i, map, MAP_COLLECTIONS_BY_FAMILY, map_family_hash(own.dataset)) {
+        map_collection(map, i, &other);
+        if (family_same(own.dataset, other.dataset) &&
+            entry.counter < version_counter_at(lock_history_decode(other.lock_history).changed_ms))
+            return true;
+    }
+    return false;
 }
 
 static bool partition_has_locked(const struct server *server, struct lock lock, uint32_t collection,

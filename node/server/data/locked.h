@@ -22,6 +22,10 @@ enum wire_refusal locked_judge_promise(struct server *server, struct lock lock,
 int locked_check_write(struct conn *conn, struct lock lock, const struct store_entry *entry,
                        enum access_kind kind, bool repeats);
 
+/* Returns true if an entry for this ledger is from before the latest change of a lock in its
+ * family. A service must not add it, because it would pass for an erasure from a gap. */
+bool locked_entry_is_dated_back(const struct server *server, uint32_t ledger, struct version entry);
+
 /* Returns true if `next` unpins a collection of which this shard has a locked value. It knows only
  * ballots, so it passes over a collection that a restore or a mirror has filled. */
 bool locked_records_leave(const struct server *server, const struct map *next);

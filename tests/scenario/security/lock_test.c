@@ -1,5 +1,6 @@
 /* lock_test.c: a record of a locked collection changes for no service, no admin and no map (R20).
  * The service "tax" may write. Many of its requests are hand-made, as a modified client's are. */
+#include <internal/proto/erasure.h>
 #include <internal/proto/voucher.h>
 
 #include "tests/scenario/cas/cas_story.h"
@@ -23,6 +24,12 @@ static int vault_set(struct kho_collection_info settings, unsigned which)
         wait_status(s->client, &call, submit_collection_set(&call, s->client, &settings, which, 0));
     story_run_ms(s, 100);
     return status;
+}
+
+static void lock_set(uint32_t locked_for_s)
+{
+    assert_int_equal(
+        vault_set((struct kho_collection_info){.locked_for_s = locked_for_s}, KHO_SET_LOCK), 0);
 }
 
 static void vault_begin_with(bool objects, uint32_t locked_for_s)
@@ -338,29 +345,35 @@ static void racing_creators_end_with_one_value(void **state)
     story_end(s);
 }
 
-/* The writer has the map from before the lock, so its puts form a run. Only the first may win. */
+/* The writer has the map from before the lock, so its puts form a run once their predecessor is
+ * cancelled. The first must win, and its repetitions must succeed. */
 static void a_lock_ends_a_waiting_run(void **state)
 {
     enum { PUTS = 5 };
+    static const char values[PUTS + 1] = "ABACA";
     (void)state;
     for (unsigned per_call = 1; per_call <= PUTS; per_call += PUTS - 1) {
         struct kho_item items[PUTS];
-        struct call_result calls[PUTS] = {};
+        struct call_result cancelled = {0}, calls[PUTS] = {};
         vault_begin_with(false, 0);
         assert_int_equal(write_by(tax, "other", "value").status, 0);
-        assert_int_equal(
-            vault_set((struct kho_collection_info){.locked_for_s = LOCK_S}, KHO_SET_LOCK), 0);
-        assert_false(client_map(tax->client)->has_locks);
+        lock_set(LOCK_S);
 
         for (unsigned i = 0; i < PUTS; i++)
-            items[i] = (struct kho_item){"k", 1, &"ABCDE"[i], .value_len = 1};
+            items[i] = (struct kho_item){"k", 1, &values[i], .value_len = 1};
+        assert_int_equal(submit_records(&cancelled, tax, CLIENT_PUT, VAULT, items, 1, 10000), 0);
         for (unsigned i = 0; i < PUTS; i += per_call)
             assert_int_equal(
                 submit_records(&calls[i], tax, CLIENT_PUT, VAULT, &items[i], per_call, 10000), 0);
+        client_cancel(tax->client, cancelled.call, sim_client_now(tax));
+        assert_false(client_map(tax->client)->has_locks);
+
+        assert_int_equal(result_of(s, TAX, &cancelled).status, KHO_ECANCELED);
         for (unsigned i = 0; i < PUTS; i += per_call) {
             assert_true(call_result_wait(&calls[i], tax, 60 * SIM_S));
             for (unsigned k = 0; k < per_call; k++)
-                assert_int_equal(calls[i].results[k].status, i + k == 0 ? 0 : KHO_ELOCKED);
+                assert_int_equal(calls[i].results[k].status,
+                                 values[i + k] == 'A' ? 0 : KHO_ELOCKED);
             call_result_fini(&calls[i]);
         }
         expect(tax, "k", "A");
@@ -431,24 +444,82 @@ static void a_rewrite_keeps_the_end_of_the_lock(void **state)
     story_end(s);
 }
 
+/* --- The ledger ------------------------------------------------------------------------------- */
+
+static struct version present_version(void)
+{
+    const struct version version = record_of("k", NULL).version;
+    story_run_ms(s, 200);
+    return version;
+}
+
+/* Erases a key as an admin's tools do for an entry of the ledger. */
+static int apply_entry(struct sim_client *client, const char *key, struct version entry)
+{
+    struct call_result call = {0};
+    const struct kho_item item = {.key = key,
+                                  .key_len = strlen(key),
+                                  .condition = KHO_IF_NEWER,
+                                  .version = {entry.counter, entry.writer}};
+    const struct kho_erasure erasure = {.collection = VAULT, .items = &item, .count = 1};
+    return wait_status(client, &call, submit_erase(&call, client, &erasure, 10000));
+}
+
+/* The service writes an entry, and deletes nothing. */
+static int forge_entry(const char *key, struct version version)
+{
+    const struct map *map = first_map(s->cluster);
+    struct map_collection ledger;
+    map_collection(map, map->collection_count - 1u, &ledger);
+    assert_int_equal(ledger.kind, KHO_COLLECTION_LEDGER);
+
+    uint8_t encoded[LEDGER_ENTRY_SIZE];
+    const struct ledger_entry entry = ledger_entry_of(KHO_NO_SEPARATOR, key, strlen(key), version);
+    ledger_entry_encode(&entry, encoded);
+    const struct kho_item item = {.key = encoded, .key_len = sizeof encoded};
+    struct call_result call = {0};
+    assert_int_equal(submit_records(&call, tax, CLIENT_PUT, ledger.name, &item, 1, 10000), 0);
+    return result_of(s, TAX, &call).status;
+}
+
+/* The records stand for values that a loss has brought back. "lapsed" outlives the first lock. */
+static void only_an_entry_from_a_gap_erases(void **state)
+{
+    (void)state;
+    vault_begin_with(false, 0);
+    assert_int_equal(write_by(tax, "lapsed", "paid").status, 0);
+    time_passes(LOCK_MS / 2);
+    assert_int_equal(write_by(s->client, "early", "paid").status, 0);
+    const struct version unlocked = present_version();
+    lock_set(LOCK_S);
+    const struct version locked = present_version();
+    assert_int_equal(forge_entry("early", unlocked), KHO_EDENIED);
+    assert_int_equal(forge_entry("early", locked), 0);
+
+    time_passes(LOCK_MS / 2 + 5000);
+    assert_int_equal(write_by(s->client, "late", "paid").status, 0); /* it learns the time */
+    const struct version lapsed = present_version();
+    lock_set(10 * LOCK_S);
+    assert_int_equal(forge_entry("lapsed", lapsed), KHO_EDENIED);
+    assert_int_equal(apply_entry(s->client, "early", locked), KHO_ELOCKED);
+    assert_int_equal(apply_entry(s->client, "early", lapsed), KHO_ELOCKED);
+    assert_int_equal(apply_entry(s->client, "lapsed", present_version()), KHO_ELOCKED);
+    assert_int_equal(apply_entry(tax, "early", unlocked), KHO_ELOCKED);
+    expect(tax, "early", "paid");
+
+    assert_int_equal(apply_entry(s->client, "early", unlocked), 0);
+    assert_int_equal(apply_entry(s->client, "lapsed", lapsed), 0);
+    expect(tax, "early", NULL);
+    expect(tax, "lapsed", NULL);
+    story_end(s);
+}
+
 /* --- Objects ---------------------------------------------------------------------------------- */
 
 #define MARKER                                                                                     \
     "a/\xFF"                                                                                       \
     "0123456789abcdef"
 #define CHUNK MARKER "pp01234567iiii"
-
-/* Erases a key as an admin's tools do for an entry of the ledger. */
-static int apply_entry(const char *key)
-{
-    struct call_result call = {0};
-    const struct kho_item item = {.key = key,
-                                  .key_len = strlen(key),
-                                  .condition = KHO_IF_NEWER,
-                                  .version = {.counter = record_of(key, NULL).version.counter}};
-    const struct kho_erasure erasure = {.collection = VAULT, .items = &item, .count = 1};
-    return wait_status(s->client, &call, submit_erase(&call, s->client, &erasure, 10000));
-}
 
 static void only_markers_and_parts_are_unlocked(void **state)
 {
@@ -471,7 +542,7 @@ static void only_markers_and_parts_are_unlocked(void **state)
     assert_int_equal(write_by(tax, "a", "khoO").status, 0);
     assert_int_equal(write_by(s->client, "a", NULL).status, KHO_ELOCKED);
     assert_int_equal(write_by(s->client, CHUNK, "other").status, KHO_ELOCKED);
-    assert_int_equal(apply_entry(CHUNK), KHO_ELOCKED);
+    assert_int_equal(apply_entry(s->client, CHUNK, present_version()), KHO_ELOCKED);
     time_passes(LOCK_MS + 1000);
     assert_int_equal(write_by(tax, "a", NULL).status, 0);
     assert_int_equal(vouch_all(record_of(CHUNK, NULL)).count, 0);
@@ -554,6 +625,7 @@ int main(void)
         cmocka_unit_test(one_wrong_clock_ends_no_lock),
         cmocka_unit_test(no_value_is_dated_back),
         cmocka_unit_test(a_rewrite_keeps_the_end_of_the_lock),
+        cmocka_unit_test(only_an_entry_from_a_gap_erases),
         cmocka_unit_test(only_markers_and_parts_are_unlocked),
         cmocka_unit_test(nodes_refuse_a_map_that_gets_round_the_lock),
         cmocka_unit_test(a_collection_leaves_once_its_locks_have_ended),

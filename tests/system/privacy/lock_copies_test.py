@@ -16,6 +16,7 @@ from clusters import issue
 from copies import collections, forge_entry, records, refused
 from decoder import Decoder
 from harness import NODE, await_replicas, path, run, say, wait_for
+from passing_time import Clock
 
 # Python cannot load an instrumented libkho.
 pytestmark = pytest.mark.unsanitized
@@ -96,29 +97,27 @@ def lose_two_nodes(cluster, start=None, expect=0):
     return cluster.kho("cluster", "accept-loss", "--yes", within=200, expect=expect)
 
 
-@pytest.mark.slow
-def test_a_first_lock_waits_until_all_replicas_have_the_erasures(clusters):
+def test_a_loss_brings_no_value_back_that_was_erased_before_the_lock(clusters):
     cluster = clusters.local(None)
     cluster.kho("collection", "create", "events")
-    for key in "erased", "kept":
-        cluster.kho("put", "events", key, "value")
+    for number, key in enumerate(("erased", "twice", "kept")):
+        cluster.kho("put", "events", key, f"marker-{number}")
+    cluster.grant("officer", "events", "erase")
     await_replicas(cluster)
-    cluster.stop("c")
-    cluster.kho("erase", "events", "erased", "--receipt", "receipts", expect=None)
-    lock = "collection", "set", "events", "--locked-for", "10y", "--yes"
-    assert "may have missed an erasure" in " ".join(cluster.kho(*lock, expect=None).text.split())
-    assert collections(cluster)["events"]["locked_for_s"] is None
+    cluster.stop("a")
+    cluster.kho("erase", "events", "erased", "twice", "--receipt", "receipts", expect=None)
 
-    cluster.kho("local", "start", "c", expect=None)
-    wait_for("the lock", lambda: cluster.kho(*lock, expect=None).code == 0)
-    cluster.kho("verify", "events")
-
-    say("a loss that leaves a locked value below an entry of the ledger is no success")
+    say("the node without the tombstones is the only one to survive, and it has the ledger")
+    cluster.kho("local", "start", "a", expect=None)
     client = raw_objects.connect(cluster)
-    forge_entry(client, "events", "kept", client.stat("events", "kept").version)
-    await_replicas(cluster)
-    assert "erased before the lock" in " ".join(lose_two_nodes(cluster, expect=8).text.split())
-    assert list(records(cluster, "events")) == ["kept"]
+    cluster.kho("collection", "set", "events", "--locked-for", "10y", "--yes")
+    for key in "twice", "kept":
+        forge_entry(client, "events", key, client.put("events", "now-" + key, b"").version)
+    ledger = next(info.ledgers[0] for info in client.collections() if info.name == "events")
+    wait_for("the repair of the ledger", lambda: cluster.kho("repair", ledger, expect=None).code == 0)
+    assert "covers locked records" in " ".join(lose_two_nodes(cluster).text.split())
+    assert sorted(records(cluster, "events")) == ["kept", "now-kept", "now-twice"]
+    wait_for("the recompaction", lambda: on_disk(cluster) == {b"marker-2"})
 
 
 @pytest.mark.slow
@@ -159,6 +158,11 @@ def test_a_slow_upload_is_aborted(clusters):
         time.sleep(1.5)
     assert raised.value.name == "ENOUPLOAD"
     assert b"slow" not in stored_keys(cluster, "scans")
+
+    say("the nodes' clocks decide, whatever the writer's says")
+    client.create_collection("files", objects=True, locked_for=60)
+    Clock().step(120)
+    cluster.kho("put", "files", "fast", "-", stdin=random.randbytes(MIB))
 
 
 @pytest.mark.slow
@@ -206,6 +210,13 @@ def test_a_backup_brings_back_what_a_loss_has_taken(clusters):
     client.delete("scans", next(key for key in stored_keys(cluster, "scans") if key.startswith(b"holed") and key != b"holed"))
     cluster.kho("put", "vault", "resent", "another value")
 
+    say("a second directory and a mirror get the object with its hole")
+    spare = clusters.local(None, "spare")
+    copies = (("backup", "create", "later", "scans", "--unencrypted"),
+              ("mirror", "sync", "scans", "--to", spare.seeds(), "--to-certs", spare.admin))
+    for command in copies:
+        assert "is not whole" in " ".join(cluster.kho(*command, expect=None).text.split())
+
     is_locked(cluster, "restore", "backups", "vault", "--take-over", "--yes", mentions=["--keys-from"])
     for name in "vault", "scans":
         cluster.kho("restore", "backups", name, "--as", name + "-saved", "--yes")
@@ -215,6 +226,12 @@ def test_a_backup_brings_back_what_a_loss_has_taken(clusters):
     is_locked(cluster, "del", "vault", "lost 100%")
     cluster.kho("restore", "backups", "scans", "--keys-from", "scans", "--escaped", "--yes")
     assert cluster.kho("get", "scans", "lost").out == cluster.kho("get", "scans", "holed").out == body
+
+    say("the chain and the mirror continue, so they must learn of the mended object")
+    for command in copies:
+        cluster.kho(*command, expect=None)
+    cluster.kho("restore", "later", "scans", "--as", "mended", "--yes")
+    assert cluster.kho("get", "mended", "holed").out == spare.kho("get", "scans", "holed").out == body
 
 
 @pytest.mark.slow

@@ -1,6 +1,8 @@
 /* locked.c: see locked.h. Nothing here can fail. */
 #include "client/lib/kv/quorum/locked.h"
 
+#include <internal/proto/map_signature.h>
+
 #include "client/lib/kv/quorum/draw.h"
 #include "client/lib/kv/replica/proof.h"
 
@@ -22,6 +24,21 @@ static bool is_running(const struct client *client, const struct key_op *key_op,
 static bool applies_ledger(const struct key_op *key_op)
 {
     return key_op->call->is_erasure && key_op_condition(key_op).kind == KHO_IF_NEWER;
+}
+
+/* Returns true for an admin's delete that repeats an erasure from a gap in the record's lock. An
+ * insecure cluster cannot erase, so it applies a ledger by plain deletes. */
+static bool repeats_erasure(const struct client *client, const struct key_op *key_op,
+                            struct lock_date date)
+{
+    const struct kv_call *call = key_op->call;
+    const struct key_condition condition = key_op_condition(key_op);
+    if (call->verb != CLIENT_DEL || key_op_requirement(key_op).kind != KHO_IF_NEWER)
+        return false;
+    if (client_is_restricted(client) || (!call->is_erasure && map_is_signed(&client->map)))
+        return false;
+    return lock_had_gap(call->lock, map_lock_history(&client->map, call->collection), date,
+                        condition.version);
 }
 
 bool locked_needs_vouchers(const struct client *client, const struct key_op *key_op)
@@ -49,7 +66,7 @@ enum locked_verdict locked_judge(const struct client *client, const struct key_o
     struct lock_date date = lock_date_of(key_op->call->lock, stored);
     if (applies_ledger(key_op) && !client_is_restricted(client))
         date.class = LOCK_RECORD;
-    if (!is_running(client, key_op, date, now))
+    if (!is_running(client, key_op, date, now) || repeats_erasure(client, key_op, date))
         return LOCKED_ALLOWED;
 
     if (record_is_tombstone(own) || own->raw_len != stored->raw_len ||

@@ -230,9 +230,7 @@ static int set_run(const struct args *args)
     }
 
     struct ops_error error;
-    int rc = lock_rules_spread_erasures(connection, &settings, &terminal_observer, &error);
-    if (rc == 0)
-        rc = collection_set(connection, &settings, which, &error);
+    int rc = collection_set(connection, &settings, which, &error);
     connection_close(connection);
     return rc == 0 ? print_settings_result(&settings) : report_failure(&error);
 }

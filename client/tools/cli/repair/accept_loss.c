@@ -197,20 +197,11 @@ static int repeat_erasures(struct connection *connection)
     /* The map may change during each erasure, so it is decoded again. */
     for (uint32_t i = 0; topology_map(connection->client, &map) && i < map.collection_count; i++) {
         struct kho_map_collection collection;
-
-        /* With `after_loss`, the nodes recompact at once if an erased record has returned
-         * (R16.6). */
-        struct ledger ledger = {.after_loss = true};
         kho_map_collection(&map, i, &collection);
         if (!collection.lossy || collection.kind != KHO_COLLECTION_ORDINARY)
             continue;
 
-        int rc = ledger_load(&ledger, connection, collection.dataset, &error);
-        if (rc == 0)
-            rc = ledger_apply(&ledger, connection, collection.name, &terminal_observer, NULL,
-                              &error);
-        ledger_fini(&ledger);
-        if (rc != 0) {
+        if (ledger_apply_after_loss(connection, collection.name, &terminal_observer, &error) != 0) {
             report_message(RERUN_ADVICE);
             return report_failure(&error);
         }

@@ -181,10 +181,6 @@ static int apply_plan(const struct args *args, struct connection *connection,
     if (!accept_effects(args, connection, plan))
         return EXIT_USAGE;
 
-    for (size_t i = 0; !dry && i < plan->result.collection_count; i++)
-        if (lock_rules_spread_erasures(connection, &plan->result.collections[i], &terminal_observer,
-                                       &error) != 0)
-            return report_failure(&error);
     if (!dry && policy_plan_apply(plan, connection, &error) != 0)
         return report_failure(&error);
 

@@ -128,6 +128,8 @@ static bool add_up_to(struct ledger *ledger, const void *key, size_t key_len, ui
         return false;
     }
 
+    if (ledger->before_ms != 0 && entry.version.counter >= version_counter_at(ledger->before_ms))
+        return false;
     if (ledger->filter != NULL && !ledger_filter_accepts(ledger->filter, &entry))
         return false;
     if (ledger->is_known != NULL && ledger->is_known(ledger->known_arg, &entry))
@@ -202,11 +204,13 @@ bool ledger_suppresses_in(const struct ledger *ledger, const struct kho_collecti
                           const struct kho_result *record)
 {
     const bool is_older = ledger_suppresses(ledger, record->key, record->key_len, record->version);
-    if (!is_older || collection == NULL || collection->locked_for_s == 0)
+    if (!is_older || collection == NULL)
         return is_older;
 
-    const struct version entry = erased_below(ledger, record->key, record->key_len);
-    return entry.counter >> KHO_COUNTER_TIME_BITS >= lock_rules_end_ms(collection, record);
+    /* Without a loss, a record below an entry from a gap was there when the lock was set. That
+     * entry is then from another cluster, through which an admin could get round the lock. */
+    return !lock_rules_held(collection, record, erased_below(ledger, record->key, record->key_len),
+                            ledger->after_loss);
 }
 
 bool ledger_is_unknown_to(const struct ledger *ledger, const struct ledger *other, const void *key,
@@ -796,7 +800,8 @@ static void applying_visit(void *arg, const struct kho_result *record)
 {
     struct applying *applying = arg;
     KHO_ASSERT(is_suppressed(applying->ledger, record));
-    const struct kho_collection_info as_head = {.locked_for_s = applying->settings.locked_for_s};
+    const struct kho_collection_info as_head = {.locked_for_s = applying->settings.locked_for_s,
+                                                .lock_history = applying->settings.lock_history};
     if (ledger_suppresses_in(applying->ledger, &applying->settings, record))
         applying_add(applying, record->key, record->key_len);
     else if (ledger_suppresses_in(applying->ledger, &as_head, record))
@@ -912,15 +917,7 @@ static int applying_run(struct applying *applying, const struct ledger_items *lo
     size_t live;
     int status = applying_collect(applying, located, connection, name, &live);
     const bool has_keys = applying->keys.count > 0;
-
-    /* After a loss, such a record may also have been erased before the lock. */
-    if (applying->locked > 0 && applying->ledger->after_loss)
-        ops_incomplete(applying->observer,
-                       "warning: the ledger of erasures covers locked records of '%s', which stay; "
-                       "if they were erased before the lock, the loss has brought them back, so "
-                       "tell your data protection officer; " LEDGER_ADVICE,
-                       name);
-    else if (applying->locked > 0)
+    if (applying->locked > 0)
         ops_warn(applying->observer,
                  "warning: the ledger of erasures covers locked records of '%s', which "
                  "stay; " LEDGER_ADVICE,
@@ -963,6 +960,32 @@ int ledger_apply(struct ledger *ledger, struct connection *connection, const cha
                  "warning: erased records of '%s' are deleted, but a node that is away or behind "
                  "keeps their values on its disk until the repair daemon has reached it",
                  name);
+    return status;
+}
+
+int ledger_apply_after_loss(struct connection *connection, const char *name,
+                            const struct ops_observer *observer, struct ops_error *error)
+{
+    const struct kho_collection_info *found = connection_collection(connection, name);
+    if (found == NULL)
+        return 0;
+
+    /* A union keeps only the latest entry of a key. One from the time of a lock would hide an
+     * earlier one from a gap (R20), so the entries of each gap are applied alone first. */
+    const uint64_t dataset = found->dataset;
+    uint64_t ends_ms[3] = {0};
+    lock_rules_gap_ends(found, ends_ms);
+    int status = 0;
+    for (size_t i = 0; status == 0 && i < KHO_COUNT_OF(ends_ms); i++) {
+        if (ends_ms[i] == 0 && i + 1 < KHO_COUNT_OF(ends_ms))
+            continue;
+
+        struct ledger ledger = {.after_loss = true, .before_ms = ends_ms[i]};
+        status = ledger_load(&ledger, connection, dataset, error);
+        if (status == 0)
+            status = ledger_apply(&ledger, connection, name, observer, NULL, error);
+        ledger_fini(&ledger);
+    }
     return status;
 }
 

@@ -46,6 +46,7 @@ struct ledger {
     /* If this is set, they also skip the entries for which it returns true. */
     bool (*is_known)(void *known_arg, const struct ledger_entry *entry);
     void *known_arg;
+    uint64_t before_ms; /* unless this is 0, they also skip the entries from this time on */
     /* If this is set, it is called between pages, and returns false to cancel. */
     bool (*proceed)(void *arg);
     void *arg;
@@ -89,7 +90,8 @@ bool ledger_suppresses(const struct ledger *ledger, const void *key, size_t key_
  * the heads count, because each upload has chunks with other keys. */
 bool ledger_has_key(const struct ledger *ledger, const struct kho_result *record, bool objects);
 /* Works like ledger_suppresses() for a record of this collection, which may be NULL. An entry from
- * the time of the record's lock does not count, because no erasure can have written it (R20). */
+ * the time of the record's lock does not count, because no erasure can have written it (R20). One
+ * from a gap in that lock counts only `after_loss`. */
 bool ledger_suppresses_in(const struct ledger *ledger, const struct kho_collection_info *collection,
                           const struct kho_result *record);
 /* Returns the version below which the key's values are erased, or zero. */
@@ -178,6 +180,10 @@ int ledger_count_at_stake(const struct ledger *ledger, struct connection *connec
  * to the observer; both may be NULL. It needs an admin. */
 int ledger_apply(struct ledger *ledger, struct connection *connection, const char *name,
                  const struct ops_observer *observer, uint64_t *erased, struct ops_error *error);
+/* Applies all ledgers of the collection `name` likewise, because a lost tombstone lets an older
+ * value return. If one has, the nodes recompact at once (R16.6). */
+int ledger_apply_after_loss(struct connection *connection, const char *name,
+                            const struct ops_observer *observer, struct ops_error *error);
 /* Works like ledger_apply(), for each of the data set's ordinary collections in the trash, and for
  * the copies that were made of it (family.h). */
 int ledger_apply_to_copies(struct ledger *ledger, struct connection *connection, uint64_t dataset,

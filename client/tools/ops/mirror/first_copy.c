@@ -19,7 +19,7 @@ struct first_copy {
     struct ops_error error;
     char from[COLLECTION_NAME_SIZE], to[COLLECTION_NAME_SIZE];
     struct kho_collection_info source;
-    uint32_t to_id, to_locked_for_s;
+    uint32_t to_id, locked_for_s;
     size_t joined_max;
     struct audit_pacer pacer; /* the mirror's thread polls it */
     atomic_uint saves_done;   /* the value of `saves_wanted` that the stored state includes */
@@ -93,7 +93,7 @@ static int write_page(struct copy_lane *own)
     struct copy copy = {
         .remote = &own->target.remote, .collection = job->to, .read_s = own->page.requested_s};
     struct kho_result *records =
-        session_filter(&own->page, &job->track->ledger, job->to_locked_for_s, &copy.count);
+        session_filter(&own->page, &job->track->ledger, job->locked_for_s, &copy.count);
     copy.records = records;
     if (copy.count < own->page.completion.count)
         job->omits = true;
@@ -281,7 +281,7 @@ static int start(struct track *track)
                                          .observer = mirror->options->observer},
                                .source = *source,
                                .to_id = track->records.to_id,
-                               .to_locked_for_s = session_lock_of(mirror, track->records.to),
+                               .locked_for_s = session_lock_of(mirror, track->records.from),
                                .joined_max = track->records.pages.joined_max};
     job->source.name = memcpy(job->from, track->records.from, sizeof job->from);
     memcpy(job->to, track->records.to, sizeof job->to);

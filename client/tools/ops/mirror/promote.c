@@ -11,6 +11,7 @@
 #include <time.h>
 
 #include <internal/base/family.h>
+#include <internal/base/period.h>
 
 #include "client/tools/ops/base/escape.h"
 #include "client/tools/ops/base/memory.h"
@@ -19,6 +20,7 @@
 #include "client/tools/ops/erasure/ledger.h"
 #include "client/tools/ops/mirror/omission.h"
 #include "client/tools/ops/mirror/source_check.h"
+#include "client/tools/ops/policy/lock_rules.h"
 #include "client/tools/ops/policy/policy.h"
 
 /* --- Forgetting a mirror ---------------------------------------------------------------------- */
@@ -272,14 +274,14 @@ static void want_copy(struct promotion *promotion, const struct kho_policy *targ
     struct kho_collection_info *copy =
         policy_add_collection(wanted, policy_collection(target, name));
     const struct kho_collection_info *model = policy_current(source, copy->dataset);
-    const bool was_locked = copy->locked_for_s != 0;
+    const struct kho_collection_info own = *copy;
     if (model != NULL)
         *copy = mirror_settings(model, copy);
     copy->state = KHO_COLLECTION_LIVE;
 
-    /* The mirror passes a first lock on only after the earlier deletions (R20). */
-    if (!was_locked && copy->locked_for_s != 0) {
-        copy->locked_for_s = 0;
+    /* The mirror passes a longer lock on only after the earlier deletions (R20). */
+    if (period_ms(copy->locked_for_s) > period_ms(own.locked_for_s)) {
+        lock_rules_adopt(copy, &own);
         ops_incomplete(promotion->options->observer,
                        "warning: %s does not get the source's new lock, because it may lack "
                        "earlier erasures; repeat those, and then lock it with 'kho collection set "

@@ -12,6 +12,7 @@
 #include <internal/base/clock.h>
 #include <internal/base/family.h>
 #include <internal/base/name_marker.h>
+#include <internal/base/period.h>
 
 #include "client/tools/ops/base/memory.h"
 #include "client/tools/ops/cluster/collection.h"
@@ -20,6 +21,7 @@
 #include "client/tools/ops/copy/copy.h"
 #include "client/tools/ops/identity/identity.h"
 #include "client/tools/ops/mirror/first_copy.h"
+#include "client/tools/ops/policy/lock_rules.h"
 #include "client/tools/ops/policy/plan.h"
 #include "client/tools/ops/policy/policy.h"
 
@@ -96,8 +98,9 @@ static int match_rules(struct track *track, const struct side *previous,
     struct kho_collection_info settings = previous == target ? *copy : mirror_settings(model, copy);
 
     /* A value whose deletion has yet to arrive would be locked by a failover (R20). */
-    if (copy->locked_for_s == 0 && !track->may_lock)
-        settings.locked_for_s = 0;
+    if (period_ms(settings.locked_for_s) > period_ms(copy->locked_for_s) &&
+        settings.locked_for_s != track->ripe_lock_s)
+        lock_rules_adopt(&settings, copy);
     policy_add_collection(&wanted, &settings);
     if (!is_dropped(copy) || find_model(&target->policy, copy) == NULL)
         policy_copy_grants(&wanted, copy->name, &target->policy, copy->name);

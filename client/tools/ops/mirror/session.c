@@ -35,10 +35,10 @@ void session_announce(const struct track *track, enum mirror_event_kind kind)
     options->event(options->arg, &(struct mirror_event){.kind = kind, .collection = track->name});
 }
 
-uint32_t session_lock_of(const struct mirror *mirror, const char *copy)
+uint32_t session_lock_of(const struct mirror *mirror, const char *name)
 {
     const struct kho_collection_info *found =
-        connection_collection(mirror->target.remote.connection, copy);
+        connection_collection(mirror->source.remote.connection, name);
     return found != NULL ? found->locked_for_s : 0;
 }
 
@@ -492,7 +492,7 @@ int stream_write(struct mirror *mirror, const struct stream *stream, const struc
     struct copy copy = {
         .remote = &mirror->target.remote, .collection = stream->to, .read_s = page->requested_s};
     struct kho_result *records =
-        session_filter(page, ledger, session_lock_of(mirror, stream->to), &copy.count);
+        session_filter(page, ledger, session_lock_of(mirror, stream->from), &copy.count);
     if (copy.count < read->count)
         stream->track->claim.state.omitting_id = stream->to_id;
     copy.records = records;

@@ -74,12 +74,12 @@ struct track {
     uint64_t policy_serial; /* source.policy_serial when the map was last stored */
 
     struct stream records;
-    bool in_round;     /* `records` is within a round of the feed */
-    bool round_locked; /* the source's collection was locked when the latest round began */
-    bool may_lock; /* such a round has ended, so the copy has all deletions from before the lock */
-    bool cursor_lost;  /* the source has refused the cursor */
-    bool staging_new;  /* nothing has been written to the new copy yet */
-    bool staging_full; /* the new copy is complete, and waits for its name */
+    bool in_round;         /* `records` is within a round of the feed */
+    uint64_t round_lock_s; /* the lock of the source's collection when the latest round began */
+    uint64_t ripe_lock_s;  /* that of a round that has ended, so the earlier deletions are copied */
+    bool cursor_lost;      /* the source has refused the cursor */
+    bool staging_new;      /* nothing has been written to the new copy yet */
+    bool staging_full;     /* the new copy is complete, and waits for its name */
     /* Since when a new copy or a hold has been incomplete, by the wall clock; otherwise 0. */
     uint64_t filling_since_ms, hold_since_ms;
     struct stream hold; /* open while a hold is being copied */
@@ -129,9 +129,9 @@ struct mirror {
 struct copy;
 
 void session_announce(const struct track *track, enum mirror_event_kind kind);
-/* Returns `locked_for_s` of a collection in the target, or 0. Only the mirror's thread may call it.
+/* Returns `locked_for_s` of a collection in the source, or 0. Only the mirror's thread may call it.
  */
-uint32_t session_lock_of(const struct mirror *mirror, const char *copy);
+uint32_t session_lock_of(const struct mirror *mirror, const char *name);
 /* Returns the records of a page that the ledger allows in a copy with this lock, for the caller to
  * free. If there are others, the caller sets the state's `omitting_id`. Any thread may call it. */
 struct kho_result *session_filter(const struct page *page, const struct ledger *ledger,

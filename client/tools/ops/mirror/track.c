@@ -800,10 +800,10 @@ static int erase(struct track *track, const char *name)
     return 1;
 }
 
-static bool is_locked_in(const struct track *track, const struct side *side)
+static uint64_t lock_in(const struct track *track, const struct side *side)
 {
     const struct kho_collection_info *one = policy_current(&side->policy, track->claim.dataset);
-    return one != NULL && one->locked_for_s != 0;
+    return one != NULL ? one->locked_for_s : 0;
 }
 
 /* Returns like track_step(). */
@@ -811,8 +811,7 @@ static int follow(struct track *track)
 {
     const struct mirror *mirror = track->mirror;
     if (!track->in_round)
-        track->round_locked = is_locked_in(track, &mirror->source);
-    track->may_lock &= track->round_locked;
+        track->round_lock_s = lock_in(track, &mirror->source);
 
     /* The ledgers come before a round's records, so that erased ones are not copied. A new copy
      * needs all entries. */
@@ -838,10 +837,11 @@ static int follow(struct track *track)
         return 0;
     }
 
-    /* A first lock follows the earlier deletions. It precedes the entries, which may be forged. */
-    if (!track->may_lock && is_locked_in(track, &mirror->source) &&
-        !is_locked_in(track, &mirror->target)) {
-        track->may_lock = track->round_locked;
+    /* A longer lock follows the earlier deletions. It precedes the entries, which may be forged. */
+    const uint64_t lock_s = lock_in(track, &mirror->source);
+    if (lock_s != track->ripe_lock_s &&
+        period_ms(lock_s) > period_ms(lock_in(track, &mirror->target))) {
+        track->ripe_lock_s = track->round_lock_s;
         track->maps_serial = 0;
         return 0;
     }

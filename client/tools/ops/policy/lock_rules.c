@@ -9,9 +9,7 @@
 
 #include "client/lib/object/locked.h"
 #include "client/tools/ops/base/text.h"
-#include "client/tools/ops/cluster/collection.h"
 #include "client/tools/ops/policy/policy.h"
-#include "client/tools/ops/repair/repair_run.h"
 
 static_assert((uint64_t)OBJECT_LOCKED_UPLOAD_MAX_S == (uint64_t)LOCK_UPLOAD_MAX_S);
 
@@ -55,55 +53,27 @@ int lock_rules_check(const struct kho_map *map, const struct kho_collection_info
     return 0;
 }
 
-static bool has_ledger(const struct kho_map *map, uint64_t dataset)
-{
-    for (uint32_t i = 0; i < map->collection_count; i++) {
-        struct kho_map_collection one;
-        kho_map_collection(map, i, &one);
-        if (one.kind == KHO_COLLECTION_LEDGER && family_reaches(one.dataset, dataset))
-            return true;
-    }
-    return false;
-}
-
-int lock_rules_spread_erasures(struct connection *connection,
-                               const struct kho_collection_info *wanted,
-                               const struct ops_observer *observer, struct ops_error *error)
-{
-    const struct kho_collection_info *present = connection_collection(connection, wanted->name);
-    const struct kho_map map = policy_map(connection);
-    if (present == NULL || present->locked_for_s != 0 || wanted->locked_for_s == 0 ||
-        !has_ledger(&map, present->dataset))
-        return 0;
-
-    struct kho_verify_result sum = {0};
-    int status = collection_verify(connection, wanted->name, &sum);
-    if (status == 0 && sum.partitions_unreached > 0)
-        status = KHO_EUNAVAILABLE;
-
-    /* Under writes, the replicas always differ, so a comparison alone could refuse for ever. */
-    if (status == 0 && sum.partitions_differing + sum.partitions_damaged > 0) {
-        struct repair_run run;
-        repair_run_wait(connection, &(struct kho_repair_options){.collection = wanted->name},
-                        observer, &run);
-        status = run.status;
-        repair_run_fini(&run);
-    }
-    if (status == 0)
-        return 0;
-    return ops_fail(error, status,
-                    "'%s' was not locked, because a replica may have missed an erasure, and the "
-                    "lock could then keep the erased value; start all nodes, run 'kho repair' "
-                    "until it succeeds, and try again",
-                    wanted->name);
-}
-
-uint64_t lock_rules_end_ms(const struct kho_collection_info *collection,
-                           const struct kho_result *record)
+bool lock_rules_held(const struct kho_collection_info *collection, const struct kho_result *record,
+                     struct version version, bool with_gaps)
 {
     const struct lock lock = {(uint32_t)collection->locked_for_s, collection->objects};
-    return lock_end_ms(lock, (struct lock_date){aged_born_ms(record->version),
-                                                lock_class_of(lock, record->key, record->key_len)});
+    const struct lock_date date = {aged_born_ms(record->version),
+                                   lock_class_of(lock, record->key, record->key_len)};
+    return version.counter >> KHO_COUNTER_TIME_BITS < lock_end_ms(lock, date) &&
+           !(with_gaps && lock_had_gap(lock, collection->lock_history, date, version));
+}
+
+void lock_rules_gap_ends(const struct kho_collection_info *collection, uint64_t ret_ends_ms[2])
+{
+    const struct lock_history history = lock_history_decode(collection->lock_history);
+    ret_ends_ms[0] = history.began_ms;
+    ret_ends_ms[1] = history.changed_ms != history.began_ms ? history.changed_ms : 0;
+}
+
+void lock_rules_adopt(struct kho_collection_info *settings, const struct kho_collection_info *other)
+{
+    settings->locked_for_s = other->locked_for_s;
+    settings->lock_history = other->lock_history;
 }
 
 bool lock_rules_find_pinned(const struct connection *connection, const char *name,

@@ -3,6 +3,8 @@
 #ifndef KHO_CLIENT_TOOLS_OPS_POLICY_LOCK_RULES_H
 #define KHO_CLIENT_TOOLS_OPS_POLICY_LOCK_RULES_H
 
+#include <internal/proto/version.h>
+
 #include "client/tools/ops/policy/harm.h"
 
 /* Checks `wanted`, which are all the settings that a collection would have. `present` are those
@@ -10,17 +12,15 @@
 int lock_rules_check(const struct kho_map *map, const struct kho_collection_info *present,
                      const struct kho_collection_info *wanted, struct ops_error *error);
 
-/* Call this before a collection gets the settings `wanted`. If that is its first lock and it has
- * had erasures, this brings them to all replicas, because a value that returned after a loss would
- * be locked. It runs the event loop, so `wanted` must not point into the client's map. Returns 0 or
- * an error of the comparison or the repair. */
-int lock_rules_spread_erasures(struct connection *connection,
-                               const struct kho_collection_info *wanted,
-                               const struct ops_observer *observer, struct ops_error *error);
-
-/* Returns when the lock of a record of this collection ends, or 0 if it has none. */
-uint64_t lock_rules_end_ms(const struct kho_collection_info *collection,
-                           const struct kho_result *record);
+/* Returns true if a record of this collection was locked at the time of `version`. The gaps in its
+ * lock (lock_history.h) count only `with_gaps`. */
+bool lock_rules_held(const struct kho_collection_info *collection, const struct kho_result *record,
+                     struct version version, bool with_gaps);
+/* Gets when the gaps before the first and before the present lock have ended, or 0 for none. */
+void lock_rules_gap_ends(const struct kho_collection_info *collection, uint64_t ret_ends_ms[2]);
+/* Gives `settings` the lock of `other`, with its history. */
+void lock_rules_adopt(struct kho_collection_info *settings,
+                      const struct kho_collection_info *other);
 
 /* Gets the collection with this name. Returns true if it is pinned (map_lock.h). */
 bool lock_rules_find_pinned(const struct connection *connection, const char *name,

@@ -955,7 +955,7 @@ static int keep_settings_of_name(struct restore_item *item,
 {
     struct kho_collection_info *settings = &item->settings;
     if (period_ms(existing->locked_for_s) > period_ms(settings->locked_for_s))
-        settings->locked_for_s = existing->locked_for_s;
+        lock_rules_adopt(settings, existing);
     settings->retention_s = existing->retention_s;
     settings->expiry = existing->expiry;
 
