@@ -225,48 +225,53 @@ struct collection_size names_measure_family(struct connection *connection, uint6
     return total;
 }
 
-struct heir_search {
-    struct datasets found;
-    uint64_t dataset; /* the one whose heirs are sought */
-    bool is_known;
-};
-
-static void heir_cb(struct name_row row, bool in_use, void *arg)
+static void list_cb(struct name_row row, bool in_use, void *arg)
 {
-    struct heir_search *search = arg;
-    const bool is_heir = row.role == NAME_MERGED && family_akin(~row.hash, search->dataset);
-    (void)in_use;
-    search->is_known |= is_heir || family_akin(row.dataset, search->dataset);
-    if (is_heir)
-        dataset_note(&search->found, row.dataset);
+    struct name_list *list = arg;
+    if (!in_use || row.dataset != list->arriving)
+        *ARRAY_PUSH(list->rows, list->count) = row;
+}
+
+struct name_list names_list(const struct kho_map *map, uint64_t dataset, uint64_t arriving)
+{
+    struct name_list list = {.arriving = arriving};
+    kho_map_names(map, dataset, list_cb, &list);
+    return list;
 }
 
 struct datasets names_follow_dataset(const struct connection *connection, uint64_t dataset)
 {
     struct kho_map map;
-    struct heir_search search = {.is_known = false};
+    struct datasets found = {};
     if (!topology_map(connection->client, &map))
-        return search.found;
+        return found;
 
     /* An heir may have been merged in its turn, so the list grows while it is read. */
-    dataset_note(&search.found, dataset);
-    for (size_t i = 0; i < search.found.count; i++) {
-        search.dataset = search.found.ids[i];
-        kho_map_names(&map, 0, heir_cb, &search);
-    }
+    const struct name_list names = names_list(&map, 0, 0);
+    bool is_known = false;
+    dataset_note(&found, dataset);
+    for (size_t i = 0; i < found.count; i++)
+        for (size_t k = 0; k < names.count; k++) {
+            const struct name_row *row = &names.rows[k];
+            const bool is_heir = row->role == NAME_MERGED && family_akin(~row->hash, found.ids[i]);
+            is_known |= is_heir || family_akin(row->dataset, found.ids[i]);
+            if (is_heir)
+                dataset_note(&found, row->dataset);
+        }
+    free(names.rows);
 
     /* A distrust may have given each family other ids (R14.15). */
     for (uint32_t i = 0; i < map.collection_count; i++) {
         struct kho_map_collection one;
         kho_map_collection(&map, i, &one);
-        search.is_known |= family_akin(dataset, one.dataset);
-        for (size_t k = 0; k < search.found.count; k++)
-            search.found.ids[k] = family_follow(search.found.ids[k], one.dataset);
+        is_known |= family_akin(dataset, one.dataset);
+        for (size_t k = 0; k < found.count; k++)
+            found.ids[k] = family_follow(found.ids[k], one.dataset);
     }
 
-    if (!search.is_known)
-        search.found.count = 0;
-    return search.found;
+    if (!is_known)
+        found.count = 0;
+    return found;
 }
 
 /* --- Other clusters --------------------------------------------------------------------------- */
@@ -308,27 +313,14 @@ int names_forget(struct connection *connection, const char *name, uint32_t until
     return rc == 0 ? 0 : ops_fail(error, rc, "cannot forget the names: %s", ops_strerror(rc));
 }
 
-struct carried {
-    uint64_t arriving; /* a data set, or 0 */
-    struct name_row *rows;
-    size_t count;
-};
-
-static void carry_cb(struct name_row row, bool in_use, void *arg)
-{
-    struct carried *carried = arg;
-    if (!in_use || row.dataset != carried->arriving)
-        *ARRAY_PUSH(carried->rows, carried->count) = row;
-}
-
 int names_carry(struct connection *connection, const void *map, size_t len, uint64_t dataset,
                 bool arrives, struct ops_error *error)
 {
-    struct carried carried = {.arriving = arrives ? dataset : 0};
     struct kho_map view;
-    if (kho_map_decode(map, len, &view) == 0)
-        kho_map_names(&view, dataset, carry_cb, &carried);
+    if (kho_map_decode(map, len, &view) != 0)
+        return 0;
 
+    const struct name_list carried = names_list(&view, dataset, arrives ? dataset : 0);
     const int rc = names_adopt(connection, carried.rows, carried.count, error);
     free(carried.rows);
     return rc;

@@ -35,6 +35,15 @@ void names_note_copy(const struct connection *connection, const char *name,
  * and its ledgers. It cannot fail. */
 struct collection_size names_measure_family(struct connection *connection, uint64_t dataset);
 
+struct name_list {
+    struct name_row *rows; /* the caller frees them */
+    size_t count;
+    uint64_t arriving;
+};
+/* Returns the rows that kho_map_names() visits, but not the name that the data set `arriving` has
+ * in use. That may be 0. */
+struct name_list names_list(const struct kho_map *map, uint64_t dataset, uint64_t arriving);
+
 /* Returns the data sets that have the erasures of `dataset` today: that one, and those whose
  * families it has joined. There are none if the cluster does not know its family. */
 struct datasets names_follow_dataset(const struct connection *connection, uint64_t dataset);

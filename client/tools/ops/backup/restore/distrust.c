@@ -5,10 +5,9 @@
  * Failure: the trusted entries are stored before the map changes, so no interruption loses them. */
 #include "client/tools/ops/backup/restore/distrust.h"
 
-#include <internal/api/names.h>
 #include <internal/base/family.h>
 
-#include "client/tools/ops/cluster/collection.h"
+#include "client/tools/ops/cluster/names.h"
 #include "client/tools/ops/policy/document.h"
 
 /* Returns the policy in a point. It is empty if `entry` is NULL or cannot be read. A point that
@@ -33,18 +32,6 @@ static struct kho_policy policy_in(const struct restore_plan *plan,
 
 /* --- Planning --------------------------------------------------------------------------------- */
 
-struct root_search {
-    uint64_t copy;
-    bool found;
-};
-
-static void root_cb(struct name_row row, bool in_use, void *arg)
-{
-    struct root_search *search = arg;
-    (void)in_use;
-    search->found |= family_is_root(row.dataset) && family_has_original(search->copy, row.dataset);
-}
-
 /* Fails for a copy of a copy if no map shows the root of its family. A later restore of a relative
  * could not find the superseding data set, so erasures would not reach both (R14.13). */
 static int check_root_is_known(const struct restore_plan *plan, const struct restore_item *item,
@@ -55,14 +42,17 @@ static int check_root_is_known(const struct restore_plan *plan, const struct res
         return 0;
 
     const struct kho_policy *target = &plan->inventory.heads[0].policy;
-    struct root_search search = {dataset,
-                                 ledger_root_of(target, dataset) != family_default_root(dataset)};
+    bool is_known = ledger_root_of(target, dataset) != family_default_root(dataset);
     for (size_t h = 0; h < plan->inventory.head_count; h++) {
         const struct kho_map map = restore_head_map(plan, &plan->inventory.heads[h]);
-        kho_map_names(&map, dataset, root_cb, &search);
+        const struct name_list names = names_list(&map, dataset, 0);
+        for (size_t i = 0; i < names.count; i++)
+            is_known |= family_is_root(names.rows[i].dataset) &&
+                        family_has_original(dataset, names.rows[i].dataset);
+        free(names.rows);
     }
 
-    if (search.found)
+    if (is_known)
         return 0;
     return ops_fail(error, OPS_EUSAGE,
                     "%s is a copy of a copy, and would leave its family, because neither the "

@@ -136,9 +136,8 @@ static int judge_ledger(struct restore_plan *plan, struct restore_item *item,
     return 0;
 }
 
-/* Loads the ledgers of each data set that the item's records have belonged to, or will join. */
-static int load_ledgers(struct restore_plan *plan, struct restore_item *item, struct ledger *ledger,
-                        struct ops_error *error)
+int erasures_load(struct restore_plan *plan, struct restore_item *item, struct ledger *ledger,
+                  struct ops_error *error)
 {
     const struct inventory *inventory = &plan->inventory;
     struct connection *connection = plan->remote.connection;
@@ -232,7 +231,7 @@ int erasures_plan(struct restore_plan *plan, struct ops_error *error)
         /* A missing ledger must not stop the whole restore if its collection gets no records. */
         plan->inventory.accepts_lost_files =
             plan->options->accept_lost_files || !restore_creates(item);
-        rc = load_ledgers(plan, item, &item->ledger, error);
+        rc = erasures_load(plan, item, &item->ledger, error);
         plan->inventory.accepts_lost_files = plan->options->accept_lost_files;
 
         if (rc == 0)
@@ -314,11 +313,4 @@ int erasures_plan_lost(struct restore_plan *plan, struct ops_error *error)
     }
     plan->inventory.accepts_lost_files = options->accept_lost_files;
     return rc;
-}
-
-int erasures_load_for_keys(struct restore_plan *plan, struct ledger *ledger,
-                           struct ops_error *error)
-{
-    KHO_ASSERT(plan->options->keys_only);
-    return load_ledgers(plan, &plan->items[0], ledger, error);
 }

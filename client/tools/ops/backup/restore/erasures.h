@@ -17,9 +17,9 @@ int erasures_plan_lost(struct restore_plan *plan, struct ops_error *error);
  * functions above, which list those keys. */
 int erasures_check_consent(const struct restore_plan *plan, struct ops_error *error);
 
-/* For a plan with `keys_only`, whose item has an empty ledger. Adds the erasures that concern the
- * chain to `ledger`, except for those in the live collection's own ledgers. */
-int erasures_load_for_keys(struct restore_plan *plan, struct ledger *ledger,
-                           struct ops_error *error);
+/* Adds the ledgers of each data set that the item's records have belonged to, or will join. With
+ * `keys_only`, it leaves out the live collection's own ledgers. */
+int erasures_load(struct restore_plan *plan, struct restore_item *item, struct ledger *ledger,
+                  struct ops_error *error);
 
 #endif

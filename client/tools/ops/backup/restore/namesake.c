@@ -15,9 +15,8 @@ struct namesakes {
     bool is_used;        /* that one may have records or erasures */
 };
 
-static void main_name_cb(struct name_row row, bool in_use, void *ret_hash)
+static void main_name_cb(struct name_row row, bool, void *ret_hash)
 {
-    (void)in_use;
     if (row.role == NAME_OWN && family_is_root(row.dataset))
         *(uint64_t *)ret_hash = row.hash;
 }

@@ -380,7 +380,7 @@ static int load_erasures(struct restore_keys *keys, struct ops_error *error)
         ledger_filter_add(&filter, keys->keys[i].saved.key, keys->keys[i].saved.key_len);
 
     struct ledger saved = {.filter = &filter};
-    int rc = erasures_load_for_keys(keys->plan, &saved, error);
+    int rc = erasures_load(keys->plan, item_of(keys), &saved, error);
     ledger_add_all(&keys->guard.view.found, &saved);
 
     ledger_fini(&saved);

@@ -856,21 +856,6 @@ static int check_name(struct restore_plan *plan, struct ops_error *error)
     return 0;
 }
 
-/* Takes the settings of a collection that no policy has any more from the map of its own point. */
-static int plan_dropped(struct restore_plan *plan, struct restore_item *item,
-                        struct ops_error *error)
-{
-    uint64_t dataset = item->settings.dataset;
-    if (item->saved.id == 0)
-        return ops_fail(error, KHO_ECHECKSUM,
-                        "the map in %s lacks its collection; restore another point",
-                        item->chain.last->path);
-    item->settings = item->saved;
-    item->settings.dataset = dataset;
-    item_want(plan, item, source_of(plan, item->chain.last)->refusal == NULL);
-    return 0;
-}
-
 /* Returns true if the map of the item's point shows that an entry was already in the trash. */
 static bool was_dropped_before(const struct restore_plan *plan, const struct restore_item *item,
                                const uint8_t cluster[16], const struct kho_map_collection *dropped)
@@ -1001,21 +986,25 @@ static int plan_collection(struct restore_plan *plan, struct ops_error *error)
     const bool is_copy = original != dataset ||
                          (strcmp(options->name, options->collection) != 0 && !has_present_name);
 
-    int rc = 0;
     remote_staging_name(options->name, item->filled);
     if (existing != NULL)
         snprintf(item->replaced, sizeof item->replaced, KHO_TRASH_PREFIX "%u", existing->id);
 
-    /* If no policy lists the collection, plan_dropped() uses its saved settings. Neither must lift
-     * a quarantine that its data set has now. */
+    /* If no policy lists the collection any more, the map of its own point has its settings. */
+    const bool is_trusted = listed != NULL
+                                ? head == target_head(plan) || inventory->signed_by != NULL
+                                : source_of(plan, item->chain.last)->refusal == NULL;
+    item->settings = listed != NULL ? *listed : item->saved;
+    if (listed == NULL && item->saved.id == 0)
+        return ops_fail(error, KHO_ECHECKSUM,
+                        "the map in %s lacks its collection; restore another point",
+                        item->chain.last->path);
+
+    /* The settings must not lift a quarantine that the data set has now. */
     const struct kho_collection_info *member =
         decider != NULL ? policy_member(&decider->policy, dataset) : NULL;
-    if (listed != NULL)
-        item->settings = *listed;
-    if (current == NULL && member != NULL) {
+    if (current == NULL && member != NULL)
         item->settings.quarantined |= member->quarantined;
-        item->saved.quarantined |= member->quarantined;
-    }
 
     /* A copy stays in its original's family, and continues the data set of its name if it can. */
     const uint64_t named = ledger_dataset_for(plan->remote.connection, options->name, original);
@@ -1023,14 +1012,8 @@ static int plan_collection(struct restore_plan *plan, struct ops_error *error)
                              : named != 0 ? named
                                           : family_copy_id(original, remote_random_id());
 
-    if (listed != NULL)
-        item_want(plan, item, head == target_head(plan) || inventory->signed_by != NULL);
-    else
-        rc = plan_dropped(plan, item, error);
-
-    if (existing != NULL && rc == 0)
-        rc = keep_settings_of_name(item, existing, error);
-
+    item_want(plan, item, is_trusted);
+    int rc = existing != NULL ? keep_settings_of_name(item, existing, error) : 0;
     if (listed != NULL)
         warn_of_replaced(plan, head, listed);
     if (rc == 0 && decider != NULL)
