@@ -10,12 +10,14 @@
  * - the chosen values form one chain of successors;
  * - the highest version of every quorum has the newest chosen value or a successor of it;
  * - a verdict on a write in doubt is true and stays true;
+ * - after a delete without a tombstone, no value of a lower ballot is the newest;
  * - a round of the feed delivers what was chosen before it began, and never goes backwards;
  * - no version at or below the cursor is chosen unless the consumer has its value or a later one.
  *
  * Modelled (ballots_write.c and ballots_repair.c):
  *
  * - conditional puts, plain puts, deletes, rewrites, copies, and a backfill from one source;
+ * - the delete of an absent key, for whose tombstone an index has no room (R4);
  * - puts and deletes that keep the age, whose origin is not their ballot;
  * - an append without promises, which other writers may follow with lower or higher ballots;
  * - commits in flight, and restarts;
@@ -158,6 +160,9 @@ static const struct clause ballots_clauses[] = {
         {"kept-age-verdict",
          "\"not applied\" compares the parent with the write's origin, not its ballot", "keep-age",
          NULL},
+    [NEEDLESS_ALL_PROMISE] = {"needless-all-promise",
+                              "a delete omits its tombstone only if all replicas have promised",
+                              "full", NULL},
 };
 
 #define BOUNDS(...) (&(struct ballots_bounds){__VA_ARGS__})
@@ -169,6 +174,16 @@ static const struct scenario ballots_scenarios[] = {
     {"keep-age", "4 ballots, puts that keep the age", BOUNDS(.ballots = 4, .keep_age = true)},
     {"keep-age-purge", "3 ballots, puts and deletes that keep the age, and a purge",
      BOUNDS(.ballots = 3, .keep_age = true, .deletes = true)},
+    {"full", "3 ballots, a full index, commits in flight and restarts",
+     BOUNDS(.ballots = 3, .full = true, .commits = true)},
+    {"full-purge", "3 ballots, a full index, deletes and a purge",
+     BOUNDS(.ballots = 3, .full = true, .deletes = true)},
+    {"full-tail", "2 ballots, a full index, a suspect loses its tail",
+     BOUNDS(.ballots = 2, .full = true, .loss = LOSS_TAIL)},
+    {"full-wipe", "2 ballots, a full index, a replica loses its disk",
+     BOUNDS(.ballots = 2, .full = true, .loss = LOSS_DISK)},
+    {"full-move", "2 ballots, a full index, one replica moves",
+     BOUNDS(.ballots = 2, .full = true, .moves = 1)},
     {"backfill", "3 ballots, a backfill, commits in flight and restarts",
      BOUNDS(.ballots = 3, .backfill = true, .commits = true)},
     {"damage", "3 ballots, a replica loses the record", BOUNDS(.ballots = 3, .loss = LOSS_RECORD)},
@@ -324,6 +339,7 @@ static const char *ballots_violation(const void *state)
         [STALE_READ] = "a read missed a value that was chosen before it",
         [FALSE_VERDICT] = "a write in doubt got a false verdict",
         [CHANGE_MISSED] = "the feed missed a change",
+        [DELETE_UNDONE] = "a value has outlasted a delete that stored no tombstone",
         [NO_QUORUM] = "all replicas together are no quorum",
         [FEED_WENT_BACK] = "the feed delivered a value that does not follow the previous one"};
     return descriptions[((const struct state *)state)->violation];

@@ -57,7 +57,8 @@ enum ballots_clause {
     APPEND_UNDAMAGED,
     APPEND_NOT_JOINT,
     KEPT_AGE_RISES,
-    KEPT_AGE_VERDICT
+    KEPT_AGE_VERDICT,
+    NEEDLESS_ALL_PROMISE
 };
 
 /* What a replica can lose. */
@@ -76,6 +77,7 @@ struct ballots_bounds {
     uint8_t from;  /* the old replica count, if a rebalance adds two replicas instead; else 0 */
     bool commits;  /* a write is in flight before it is durable, and replicas restart */
     bool deletes;  /* a write may be a delete, and one tombstone is purged */
+    bool full;     /* an index is full, so the delete of an absent key stores no tombstone (R4) */
     bool append;   /* the first write is an append with an unprepared ballot */
     bool keep_age; /* a write may have KHO_IF_VERSION_KEEP_AGE */
     bool backfill; /* one replica's records are streamed to the others */
@@ -153,6 +155,7 @@ enum violation {
     FALSE_VERDICT,
     CHANGE_MISSED,
     FEED_WENT_BACK,
+    DELETE_UNDONE,
     NO_QUORUM
 };
 
@@ -175,6 +178,7 @@ struct state {
     uint8_t chosen;       /* the versions that a client may know to be chosen */
     uint8_t newest;       /* the newest of their values */
     uint8_t unprepared;   /* the ballot of the append, or 0 until it is sent */
+    uint8_t needless;     /* the highest ballot of a delete that has stored no tombstone, or 0 */
     uint8_t violation;
     uint8_t node_names[NODES_MAX];
 };

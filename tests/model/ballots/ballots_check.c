@@ -138,6 +138,15 @@ void check_steps(struct search *search, const struct state *s)
         next.violation = NO_QUORUM;
         search_step(search, &next, "all replicas acknowledge a write");
     }
+
+    /* A higher ballot has got its promises after the delete had begun, so it may follow that. */
+    if (s->newest < s->needless && !s->ballots[s->newest].tombstone) {
+        struct state next = *s;
+        next.violation = DELETE_UNDONE;
+        search_step(search, &next, "a get returns value %d after the delete of ballot %d",
+                    s->newest, s->needless);
+    }
+
     for (uint32_t version = 0; version <= BALLOTS_MAX; version++) {
         if (set_has(s->chosen, version))
             verdict_steps(search, s, version);

@@ -6,16 +6,23 @@ static const char *const health_texts[] = {"", ", though damaged", ", as a suspe
 
 /* --- Proposers -------------------------------------------------------------------------------- */
 
-static void send_step(struct search *search, const struct state *s, uint32_t b,
-                      struct ballot record, uint32_t i, const char *kind)
+/* Returns the state in which ballot `b` has become `record`, and needs its promises no more. */
+static struct state with_ballot(const struct state *s, uint32_t b, struct ballot record)
 {
     struct state next = *s;
-    record.phase = SENT;
     next.ballots[b] = record;
     for (uint32_t k = 0; k < node_count(s); k++) {
         next.nodes[k].promised &= (uint8_t)~set_of(b);
         next.nodes[k].voted &= (uint8_t)~set_of(b);
     }
+    return next;
+}
+
+static void send_step(struct search *search, const struct state *s, uint32_t b,
+                      struct ballot record, uint32_t i, const char *kind)
+{
+    record.phase = SENT;
+    struct state next = with_ballot(s, b, record);
     search_step(search, &next, "n%d responds to ballot %u%s, which sends %s version %d",
                 s->node_names[i], b, health_texts[s->nodes[i].health], kind, s->ballots[b].highest);
 }
@@ -50,6 +57,27 @@ static void send_steps(struct search *search, const struct state *s, uint32_t b,
         send_step(search, s, b, deletion, i, "a delete of");
     if (bounds->keep_age)
         send_step(search, s, b, kept, i, "a write that keeps the age of");
+}
+
+/* Ballot `b` has a quorum of promises without a version. As a delete, it waits for the others, and
+ * then succeeds without a tombstone (client/lib/kv/quorum/fullness.c). */
+static void needless_delete_step(struct search *search, const struct state *s, uint32_t b,
+                                 uint32_t i)
+{
+    bool is_complete = true;
+    for (uint32_t k = 0; k < node_count(s); k++)
+        is_complete &= !is_replica(s, k) || set_has(s->nodes[k].promised, b);
+    if (!is_complete && search_enabled(search, NEEDLESS_ALL_PROMISE)) {
+        struct state waiting = *s;
+        search_step(search, &waiting, "n%d promises ballot %u, which waits for the others",
+                    s->node_names[i], b);
+        return;
+    }
+
+    struct state next = with_ballot(s, b, (struct ballot){.phase = EXPIRED});
+    next.needless = (uint8_t)kho_max(s->needless, b);
+    search_step(search, &next, "n%d promises ballot %u, whose delete stores no tombstone",
+                s->node_names[i], b);
 }
 
 /* The append is sent without promises. Afterwards anyone may know its key, and use any ballot. */
@@ -98,11 +126,16 @@ static void respond_step(struct search *search, const struct state *s, uint32_t 
         node->promise = (uint8_t)b;
     if (promises && (node->health != SUSPECT || !search_enabled(search, SUSPECT_PROMISE_NO_VOTE)))
         node->voted |= set_of(b);
-    if (has_promises(search, &next, b))
-        send_steps(search, &next, b, i);
-    else
+    if (!has_promises(search, &next, b)) {
         search_step(search, &next, "n%d %s ballot %u and reports version %d%s", s->node_names[i],
                     promises ? "promises" : "refuses", b, version, health_texts[node->health]);
+        return;
+    }
+
+    const struct ballots_bounds *bounds = search_bounds(search);
+    send_steps(search, &next, b, i);
+    if (bounds->full && own->highest == 0)
+        needless_delete_step(search, &next, b, i);
 }
 
 static void prepare_steps(struct search *search, const struct state *s, uint32_t b, uint32_t i)
