@@ -6,7 +6,8 @@ import signal
 
 import pytest
 
-from harness import KHO, moment, pause, run, say, wait_for
+from copies import confined
+from harness import KHO, PROBE, moment, pause, run, say, wait_for
 from identity_test import back_up, fill, mirror
 from restore_test import KEY, ca, new  # noqa: F401 (fixtures)
 
@@ -171,12 +172,22 @@ def test_a_fence_that_was_lifted_is_a_gap(main, new, is_collected):
     assert answer("main", "--archive", "spare", "--since", after, expect=8) == (["other_site"], [])
 
 
-def test_a_mirror_tells_its_unfenced_source_of_the_promotion(main, new, ca):
+@pytest.mark.parametrize("is_revoked", (True, pytest.param(False, marks=pytest.mark.slow)))
+def test_a_mirror_tells_its_unfenced_source_of_the_promotion(main, new, ca, is_revoked):
+    """The source revokes the mirror's key for the target, as the guide says, and the promotion adopts that."""
     ca.issue("service", "mirror")
     main.grant("mirror", "people", "list", "mirror")
-    spare, mirrored = new(), moment()
+    main.kho(*PROBE, expect=None)
+    main.grant("mirror", "kho.health", "write", "mirror")
+    spare, key = new(), ca.issue("admin", "mirror")
+    if is_revoked:
+        confined(main, key)
+    words = "mirror", "sync", "--to", spare.node.address, "--to-certs", key
+    mirrored = moment()
+    main.kho(*words, who="service/mirror")
     ended = promote_while_cut_off(main, spare)
-    mirror(main, spare, who="service/mirror", expect=6)
+    for _ in range(2):  # The second report must not widen the gap.
+        main.kho(*words, who="service/mirror", expect=10 if is_revoked else 6)
     collect(main, "main")
     collect(spare, "spare")
     assert answer("main", expect=8) == (["other_site"], ["before"])

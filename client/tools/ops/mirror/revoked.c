@@ -15,6 +15,20 @@ static bool is_promoted(const struct kho_policy *target, const struct kho_collec
            copy != NULL && copy->state == KHO_COLLECTION_LIVE && !copy->fenced;
 }
 
+/* Tells the source's status and its audit log. The target's state is out of reach, so the mirror's
+ * earlier report dates the promotion. The new report keeps that time for a repetition. */
+static void report_promotion(struct remote *source, const struct kho_collection_info *one)
+{
+    struct mirror_record record = {
+        .promoted = true, .updated_at_ms = wall_clock_ms(), .dataset = one->dataset};
+    if (remote_read_mirrored_ms(source, one->name, &record.copied_until_ms) != 0)
+        record.copied_until_ms = 0;
+
+    (void)remote_log_absence(source, one->name, PROMOTED_KEY, kho_max(record.copied_until_ms, 1));
+    (void)remote_report(source, HEALTH_PREFIX_MIRROR, one->name, mirror_record_encode(&record),
+                        true);
+}
+
 void revoked_report_promotions(struct mirror *mirror)
 {
     struct target as_service = mirror->options->target;
@@ -34,11 +48,8 @@ void revoked_report_promotions(struct mirror *mirror)
                     memcmp(info.cluster, mirror->source.remote.cluster, sizeof info.cluster) != 0;
     for (size_t i = 0; is_other && i < mirror->source.policy.collection_count; i++) {
         const struct kho_collection_info *one = &mirror->source.policy.collections[i];
-        const struct mirror_record record = {
-            .promoted = true, .updated_at_ms = wall_clock_ms(), .dataset = one->dataset};
         if (collection_names_select(mirror->options->names, one->name) && is_promoted(&target, one))
-            (void)remote_report(&mirror->source.remote, HEALTH_PREFIX_MIRROR, one->name,
-                                mirror_record_encode(&record), true);
+            report_promotion(&mirror->source.remote, one);
     }
 
     policy_fini(&target);
