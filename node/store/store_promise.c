@@ -40,6 +40,7 @@ static void mark_advance(struct store *store, uint64_t counter, struct kho_now n
 
     KHO_ASSERT(wanted > shared->manifest.promise_mark);
     shared->manifest.promise_mark = wanted;
+    shared->manifest.dated_ahead_ms = 0; /* it does not cover the promises that this mark allows */
     shared->manifest_dirty = true;
 }
 
@@ -56,8 +57,12 @@ void store_promises_restore(struct store *store, struct kho_now now)
 {
     struct store_state *shared = &store->shared;
     store->mark.durable = shared->manifest.promise_mark;
-    store->dated_ahead_until_ms =
-        store->mark.durable >> KHO_COUNTER_TIME_BITS; /* any may have been */
+
+    /* After a crash, any earlier write may have been dated ahead. */
+    store->dated_ahead_until_ms = shared->manifest.dated_ahead_ms != 0
+                                      ? shared->manifest.dated_ahead_ms
+                                      : store->mark.durable >> KHO_COUNTER_TIME_BITS;
+
     store_clock_raise(store, LOGICAL_VERSION, store->mark.durable >> KHO_COUNTER_TIME_BITS, now);
     if (!KHO_MUTATION(restart_forgets_promises))
         promises_raise_floor(&store->promises, shared->manifest.promise_mark);
@@ -72,6 +77,7 @@ void store_mark_lower(struct store *store)
     if (shared->manifest.promise_mark <= needed)
         return;
     shared->manifest.promise_mark = needed;
+    shared->manifest.dated_ahead_ms = kho_max(store->dated_ahead_until_ms, 1);
     shared->manifest_dirty = true;
 }
 

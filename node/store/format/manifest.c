@@ -19,6 +19,7 @@ enum {
     AT_PROMISE_MARK = 160,
     AT_ERASURE_UNDONE = 176,
     AT_ERASURE_REPEATING = 177,
+    AT_DATED_AHEAD = 184,
     AT_RECOMPACT_BELOW = 192,
     AT_ERASURE = 200,
     AT_ENCRYPTED = 248
@@ -671,6 +672,7 @@ void manifest_encode(const struct manifest *m, uint8_t *to)
     kho_store64(to + 136, m->base);
     memcpy(to + AT_BASE_CHECKSUM, m->base_checksum.bytes, 16);
     kho_store64(to + AT_PROMISE_MARK, m->promise_mark);
+    kho_store64(to + AT_DATED_AHEAD, m->dated_ahead_ms);
     kho_store32(to + 168, m->stamp);
     kho_store32(to + 172, m->cleared_epoch);
 
@@ -909,6 +911,7 @@ static int decode_plain_part(struct manifest *m, const uint8_t *from, uint64_t l
     m->base = kho_load64(from + 136);
     memcpy(m->base_checksum.bytes, from + AT_BASE_CHECKSUM, 16);
     m->promise_mark = kho_load64(from + AT_PROMISE_MARK);
+    m->dated_ahead_ms = kho_load64(from + AT_DATED_AHEAD);
     if (!decode_erasure(m, from))
         return KHO_EMALFORMED;
 

@@ -40,7 +40,9 @@
  *    172   4 cleared_epoch  the latest epoch in which a marker of lost versions was cleared, or 0
  *    176   1 undone       1 if a rollback may have undone erasures (R16), else 0
  *    177   1 repeating    1 while the recompaction runs that repeats those erasures, else 0
- *    178  14 reserved
+ *    178   6 reserved
+ *    184   8 dated_ahead_ms  after a clean stop, no write has been dated ahead beyond this time
+ *                         (store_promise.c); 0 if that is unknown
  *    192   8 recompact_below  the files whose `erase_by` is at most this are being replaced
  *                         (recompaction.h); at most `next_segment`
  *    200   8 erasures     the erasure generation (R14); 0 until a boundary was requested, and the
@@ -321,7 +323,7 @@ struct manifest {
     struct identity identity;
     uint32_t shard_count;
     uint64_t generation, durable, next_segment, next_marker, readmitted;
-    uint64_t promise_mark;
+    uint64_t promise_mark, dated_ahead_ms;
     uint32_t stamp, cleared_epoch;
     /* The HMAC key for the file "map", and the current map's HMAC (manifest_keys.h). */
     struct cipher_key map_key, map_tag;

@@ -47,6 +47,10 @@ def test_each_form_takes_the_earlier_states_from_a_later_point(old, new):
     assert (actions["people"], actions["younger"]) == ("copy", "missing")
     check_equal(records(target, "people"), expected, "the cluster is restored, with the newest ledger")
     assert [set(records(target, hold)) for hold in holds(target)] == [{"k/21"}], "a later hold is whole"
+
+    say("a later restart dates no write ahead, so no key is undated")
+    old.node.stop()
+    old.node.start()
     old.restore("people", "--at", at, "--as", "copy")
     check_equal(records(old, "copy"), expected, "the copy has the states of that time")
     assert old.restore("people", *("k/%d" % n for n in (1, 2, 3, 4, 5, 20, 21)), "--at", at, expect=1) == {
@@ -77,6 +81,8 @@ def test_the_keys_that_are_dated_just_after_the_time_are_named(old):
     at = wait_for("writes that are dated ahead", write_ahead, 120)
     erase(old, "k/21")
     old.back_up()
+    old.node.stop()  # The node remembers those dates.
+    old.node.start()
     assert undated("--as", "copy", "--at", at, "--plan", expect=8)[0] == ["k/1", "k/20"]
     assert undated("k/2", "--at", at, expect=0) == ([], [])
     keys, (later,) = undated("k/2", "k/20", "--at", at, expect=8)
@@ -88,6 +94,18 @@ def test_the_keys_that_are_dated_just_after_the_time_are_named(old):
     old.back_up()
     assert undated("--as", "copy", "--at", later, expect=0) == ([], [])
     check_equal(records(old, "copy"), records(old, "people"), "the copy is complete")
+
+
+@pytest.mark.slow
+def test_the_other_replicas_rule_out_undated_keys_while_a_node_is_away(clusters):
+    cluster = clusters.loopback(secure=False)
+    cluster.kho("backup", "create", DIR)
+    at = moment()
+    cluster.kho("put", "records", "k", "bad")
+    cluster.kho("backup", "create", DIR)
+    cluster.members[2].kill()
+    cluster.kho("restore", DIR, "records", "--at", at, "--as", "copy")
+    assert records(cluster, "copy") == {}
 
 
 @pytest.mark.slow

@@ -264,8 +264,8 @@ static const struct option_spec restore_options[] = {
     {"at", "WHEN",
      "Give each key its last saved state that is dated before this time, such as '2026-01-31 "
      "14:05' (local) or '14:05 +07:00'. This is not a snapshot across keys. An overload or a "
-     "node's restart dates writes late. Unless the nodes rule that out, the keys with a write in "
-     "the 10 s after this time are listed as undated, and the exit code is 8. If the points end "
+     "node's crash dates writes late. If one may have happened since this time, the keys with a "
+     "write in the next 10 s are listed as undated, and the exit code is 8. If the points end "
      "before this time, a restore that replaces records first takes another one."},
     {"point", "N", "The backup point to restore (default: the latest)."},
     {"as", "NEW", "Restore the collection under this name."},

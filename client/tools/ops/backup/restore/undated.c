@@ -74,23 +74,25 @@ static void status_cb(struct kho *client, int status, const struct kho_node_stat
     waited_status_cb(client, status, &query->waited);
 }
 
-/* Returns true if all nodes of the chain's cluster rule out that a write from before its time has a
- * later date. */
+/* Returns true if the nodes of the chain's cluster rule out that a write from before its time has a
+ * later date. A majority of its replicas would know of that write, so a minority may be away. */
 static bool dates_are_exact(const struct point_chain *chain, const struct inventory *inventory,
                             struct connection *connection)
 {
     struct lead_query query = {.before_ms = chain->before_ms};
     const struct policy_source *own =
         &inventory->sources[inventory_point(inventory, chain->last)->source];
+    if (kho_map_decode(own->bytes, own->len, &query.map) != 0)
+        return false;
 
     /* The dates in a mirror's copy are those of other nodes. */
-    if (kho_map_decode(own->bytes, own->len, &query.map) != 0 ||
-        identity_entry(&query.map, chain->point.collection_id).state == KHO_COLLECTION_MIRRORED)
+    const struct kho_map_collection saved = identity_entry(&query.map, chain->point.collection_id);
+    if (saved.state == KHO_COLLECTION_MIRRORED)
         return false;
 
     const int rc = kho_status(connection->client, STATUS_MS, status_cb, &query);
     (void)connection_await(connection, rc, &query.waited);
-    return query.exact == query.map.node_count;
+    return 2 * (query.map.node_count - query.exact) < saved.replicas;
 }
 
 int undated_keys_find(struct undated_keys *keys, const struct point_chain *chain,

@@ -1,6 +1,6 @@
 /* undated.h: finds the keys for which a restore by time may omit an acknowledged write.
  *
- * A restore dates each state by its version. After a node's restart (R8.3) and in an overload
+ * A restore dates each state by its version. After a node's crash (R8.3) and in an overload
  * (R18.4), that version is ahead of the time of the write, and a record has no other time. Only the
  * nodes know the latest such date. Unless they rule it out, a state that is dated shortly after the
  * chosen time is therefore *undated*: it may be from before. The restore leaves it out, because it
