@@ -73,8 +73,9 @@ def test_an_erasure_in_a_cluster_with_only_copies_reaches_a_later_restore_of_the
 
 
 def import_people(cluster, name, *flags, **options):
-    words = "import", name, "-", "--format", "csv", "--key", "id", "--create", *flags
-    return " ".join(cluster.kho(*words, stdin=b"id,name\np1,An\np2,Lan\n", **options).text.split())
+    with open(path("people.csv"), "w") as file:
+        file.write("id,name\np1,An\np2,Lan\n")
+    return " ".join(cluster.kho("import", name, "people.csv", "--key", "id", "--create", *flags, **options).text.split())
 
 
 def create(cluster, name, *words, **options):

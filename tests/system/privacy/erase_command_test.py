@@ -197,9 +197,11 @@ def test_a_list_with_a_mistyped_key_erases_nobody(main):
 
 def test_import_leaves_out_erased_keys_unless_it_is_told_otherwise(main):
     rows = "".join(json.dumps({"id": key}) + "\n" for key in ("001099012345/new", "2/name", "4/name")).encode()
+    with open(path("rows.jsonl"), "wb") as file:
+        file.write(rows)
 
     def imported(*args, **options):
-        return main.kho("import", "citizens", "-", "--format", "jsonl", *args, stdin=rows, **options).text
+        return main.kho("import", "citizens", "rows.jsonl", *args, **options).text
 
     loader, blind = service(main, "loader", "write,list"), service(main, "blind", "write")
     main.kho("erase", "citizens", "001099012345", "2", "--group", "--receipt", "receipts", *OFFICER)

@@ -280,10 +280,16 @@ def test_an_erasure_prevails_at_any_moment_of_a_writer(office, command):
     assert office.people().keys() == set(keys) - erased
 
 
+def reinstate(office, rows):
+    with open(path("again.jsonl"), "wb") as file:
+        file.write(rows)
+    office.kho("import", "people", "again.jsonl", "--reinstate")
+
+
 def test_an_import_reports_what_an_earlier_one_has_stored_after_an_erasure(office):
     words = "import", "people", "-", "--format", "jsonl"
     office.civil.erase_groups("people", ["1", "2", "3"], accept_absent=True)
-    office.kho(*words, "--reinstate", stdin=b'{"id": "1/a"}\n{"id": "2/a", "registered": "again"}\n')
+    reinstate(office, b'{"id": "1/a"}\n{"id": "2/a", "registered": "again"}\n')
     text = office.kho(*words, stdin=b"".join(b'{"id": "%d/a"}\n' % n for n in (1, 2, 3, 4)), expect=PARTIAL).text
     assert re.findall(r"\S+(?= was erased, but)", text) == ["1/a"] and "left out 3" in text
     assert office.people().keys() == {"1/a", "2/a", "4/a"}
@@ -294,7 +300,7 @@ def test_no_other_failure_of_an_import_hides_a_record_that_has_survived_its_eras
     words, keys = ("import", "people", "-", "--format", "jsonl"), [f"1/{n}" for n in range(25)]
     records = "".join(f'{{"id": "{key}"}}\n' for key in keys).encode()
     office.civil.erase_groups("people", ["1"], accept_absent=True)
-    office.kho(*words, "--reinstate", stdin=records)
+    reinstate(office, records)
     text = office.kho(*words, "--accept-malformed", stdin=b'{"no": "id"}\n' * 25 + records, expect=6).text
     assert sorted(re.findall(r"\S+(?= was erased, but)", text)) == sorted(keys) and "not listed" in text
 

@@ -136,6 +136,8 @@ def test_an_original_without_the_record_gets_the_erasures_of_a_copy_only_with_co
         site.kho("collection", "drop", name, "--yes")
 
     assert "erased only in a copy" in " ".join(site.kho("collection", "undrop", "cases", "--as", "trial", expect=2).text.split())
+    blind = "collection", "undrop", "cases", "--as", "trial", "--erase-again", "--listed", "0"
+    assert "confirm them with --listed" in " ".join(site.kho(*blind, expect=2).text.split())
     site.restore("cases")
     assert site.keys("cases") == ["p1", "p2", "p3"]
 

@@ -57,7 +57,7 @@ bool proceed_until_signal(void);
     {"yes", NULL, "Do not ask for confirmation. Required if standard input is not a terminal."}
 #define LISTED_OPTION                                                                              \
     {"listed", "DIGEST",                                                                           \
-     "Confirm the keys that a refusal has listed, with the digest from that refusal. The command " \
-     "is refused again if the list has changed."}
+     "Confirm the keys that a refusal has listed, with the digest from that refusal (in JSON, "    \
+     "'listed'). The command is refused again if the list has changed."}
 
 #endif

@@ -3,6 +3,7 @@
 #include "client/tools/cli/output/print.h"
 
 #include <errno.h>
+#include <inttypes.h>
 #include <poll.h>
 #include <signal.h>
 #include <stdarg.h>
@@ -28,6 +29,7 @@ static struct {
                                   report_message() */
     char denial[MESSAGE_MAX];  /* see print_set_denial() */
     char limit[MESSAGE_MAX];   /* see print_set_limit() */
+    uint64_t listed;           /* see print_set_listed() */
 } final_report;
 
 void print_set_error(int status, const char *message)
@@ -225,6 +227,11 @@ void print_set_limit(const struct kho_limit *limit)
         limit->service, limit->service, operations, bytes);
 }
 
+void print_set_listed(uint64_t digest)
+{
+    final_report.listed = digest;
+}
+
 /* Returns the saved text about a denial or a rate limit if it can explain `code`, else "". */
 static const char *final_detail(int code)
 {
@@ -248,6 +255,8 @@ void print_finish(int code)
             json_object_set_new(json, "message", message_json(final_report.message));
         if (detail[0] != '\0')
             json_object_set_new(json, "detail", message_json(detail));
+        if (code != EXIT_OK && final_report.listed != 0)
+            json_object_set_new(json, "listed", json_sprintf("%016" PRIx64, final_report.listed));
         if (final_report.result != NULL)
             json_object_update(json, final_report.result);
         write_json(final_report.stream, json, final_report.pretty);

@@ -66,6 +66,9 @@ void print_finish(int code);
 void print_set_denial(const char *denial);
 /* Records the service's rate limit. print_finish() mentions it as a possible cause of timeouts. */
 void print_set_limit(const struct kho_limit *limit);
+/* Records the digest of the keys that the command has listed (consent.h), or 0. After a failure,
+ * print_finish() adds it to the JSON. */
+void print_set_listed(uint64_t digest);
 /* Reports that an allocation has failed, and ends the process with EXIT_OTHER. */
 void exit_out_of_memory(void);
 

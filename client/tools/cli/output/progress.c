@@ -96,6 +96,7 @@ const struct ops_observer terminal_observer = {
 
 int terminal_exit_code(int code)
 {
+    print_set_listed(listed);
     if (code != EXIT_OK || gap[0] == '\0')
         return code;
 

@@ -10,7 +10,7 @@
 /* Prints the warnings of an operation on stderr, and draws its progress line. */
 extern const struct ops_observer terminal_observer;
 /* Returns a command's exit code `code`, or 8 instead of 0 if that observer has heard of an
- * incomplete result. */
+ * incomplete result. It also passes the digest of the observer's list to print_set_listed(). */
 int terminal_exit_code(int code);
 
 #endif

@@ -2,7 +2,6 @@
 #include <ctype.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
@@ -17,6 +16,7 @@
 #include "client/tools/cli/output/progress.h"
 #include "client/tools/cli/output/table.h"
 #include "client/tools/cli/transfer/common.h"
+#include "client/tools/ops/base/consent.h"
 #include "client/tools/ops/base/escape.h"
 #include "client/tools/ops/cluster/collection.h"
 #include "client/tools/ops/cluster/names.h"
@@ -235,10 +235,10 @@ static void print_result(const struct args *args, const struct import_result *re
                        human_count(result->counts.erased, &erased), plural(result->counts.erased));
     else if (result->counts.erased > 0)
         report_message("warning: left out %s erased record%s; add --skip-erased if that is right, "
-                       "and import those who have registered again from a file of their own, with "
-                       "--reinstate --listed %" PRIu64,
+                       "or --reinstate%s if all these people have registered again; if only some "
+                       "have, import those from a file of their own",
                        human_count(result->counts.erased, &erased), plural(result->counts.erased),
-                       kho_max(result->listed, 1));
+                       consent_option(&terminal_observer).text);
     if (args_flag(args, "json")) {
         print_result_json(result, dry_run);
         return;
@@ -359,8 +359,6 @@ static int import_into_cluster(const struct args *args, struct import_options *o
     const char *name = options->collection;
     struct ops_error error;
     int code;
-    if (!args_number(args, "listed", 1, UINT64_MAX, &options->listed))
-        return EXIT_USAGE;
     struct connection *connection = connection_open(args, &code);
     if (connection == NULL)
         return code;
@@ -371,6 +369,7 @@ static int import_into_cluster(const struct args *args, struct import_options *o
     char saved_key[KEY_TEMPLATE_SIZE];
     options->guard = &guard;
     options->reinstate = args_flag(args, "reinstate");
+    options->listed = args_text(args, "listed");
     options->accept_lost_files = args_flag(args, "accept-lost-files");
     options->skip_erased = args_flag(args, "skip-erased");
     options->create = connection_collection_id(connection, name) == 0;
@@ -494,9 +493,9 @@ static const struct option_spec import_options_table[] = {
     {"skip-erased", NULL, "Exit with 0 although erased keys are left out. This erases nothing."},
     {"reinstate", NULL,
      "Store the records that an earlier import has listed as erased, as new registrations."},
-    {"listed", "N",
-     "The number that the earlier import has printed with its list. Keys that were erased after "
-     "that stay erased."},
+    {"listed", "DIGEST",
+     "Confirm those keys, with the digest that the earlier import has printed. If FILE has other "
+     "erased keys, all stay erased, and are listed again. FILE must not be a pipe."},
     {"accept-lost-files", NULL,
      "Import a .kho file although this cluster lacks the ledger of its collection, so that erased "
      "records may return."},

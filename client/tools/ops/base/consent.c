@@ -13,6 +13,12 @@ struct small_text consent_option(const struct ops_observer *observer)
     return option;
 }
 
+void consent_set_digest(const struct ops_observer *observer, uint64_t digest)
+{
+    if (observer != nullptr && observer->listed != nullptr)
+        *observer->listed = digest;
+}
+
 int consent_check(const struct ops_observer *observer, const char *listed, struct ops_error *error)
 {
     const struct small_text option = consent_option(observer);

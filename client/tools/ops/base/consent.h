@@ -12,6 +12,8 @@
 
 /* Returns " --listed DIGEST" for the observer's list (ops_list()), or "" if that is empty. */
 struct small_text consent_option(const struct ops_observer *observer);
+/* Gives the observer's list this digest, for an operation that has computed that by itself. */
+void consent_set_digest(const struct ops_observer *observer, uint64_t digest);
 /* Returns 0 if the list is empty, or if `listed` has its digest. That is the option's value, which
  * may be NULL or have several digests. Fails with OPS_EUSAGE otherwise. */
 int consent_check(const struct ops_observer *observer, const char *listed, struct ops_error *error);

@@ -239,9 +239,16 @@ static int check_erasures(struct ledger *ledger, struct connection *connection,
         rc = ledger_count_at_stake(ledger, connection, datasets[FROM], &at_stake, error);
     if (rc == 0 && joins)
         rc = ledger_count_at_stake(ledger, connection, datasets[TO], &at_stake, error);
-    if (question->status == 0)
-        ask_about_erasures(rename, at_stake, gained, question);
-    return rc;
+    if (rc != 0 || question->status != 0)
+        return rc;
+
+    /* An entry has only a hash, so the keys that are only in backups cannot be named. Ledgers only
+     * grow, so the number of the entries stands for those keys in the digest. */
+    if (gained > 0)
+        ops_list(rename->observer, "'%s' would get %zu erasure%s from the name '%s'", rename->from,
+                 gained, plural(gained), rename->to);
+    ask_about_erasures(rename, at_stake, gained, question);
+    return 0;
 }
 
 /* Fails with the question, unless the admin has answered it. */

@@ -65,12 +65,6 @@ struct kho_version ledger_view_erased_below(struct ledger_view *view, const void
     return ledger_erased_below(&view->found, key, key_len);
 }
 
-struct kho_version ledger_view_newest(const struct ledger_view *view)
-{
-    return (struct kho_version){kho_max(view->index.summary.newest, view->found.newest),
-                                UINT32_MAX};
-}
-
 bool ledger_view_suppresses(struct ledger_view *view, const void *key, size_t key_len,
                             struct kho_version version)
 {

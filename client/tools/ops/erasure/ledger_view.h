@@ -34,8 +34,6 @@ bool ledger_view_is_loaded(const struct ledger_view *view);
 /* Works like ledger_erased_below(). It contacts no node. */
 struct kho_version ledger_view_erased_below(struct ledger_view *view, const void *key,
                                             size_t key_len);
-/* Returns a version that no entry of the view suppresses. */
-struct kho_version ledger_view_newest(const struct ledger_view *view);
 /* Works like ledger_suppresses(). It contacts no node, so a callback may call it. */
 bool ledger_view_suppresses(struct ledger_view *view, const void *key, size_t key_len,
                             struct kho_version version);

@@ -54,11 +54,11 @@ struct failure {
 struct unshared {
     uint32_t source_id; /* the collection that was checked */
     uint64_t dataset;
-    bool objects;   /* that collection holds objects */
-    uint64_t count; /* of its records or objects that only the target has erased */
-    bool is_denied; /* the source lacks erasures, which the mirror has no right to store there */
-    struct small_text listed; /* the consent_option() for those records, if it can keep them all */
-    double until_s;           /* how long the result is used */
+    bool objects;    /* that collection holds objects */
+    uint64_t count;  /* of its records or objects that only the target has erased */
+    bool is_denied;  /* the source lacks erasures, which the mirror has no right to store there */
+    uint64_t digest; /* of the list of those records (consent.h), if it can keep them all; else 0 */
+    double until_s;  /* how long the result is used */
 };
 
 /* The work on one data set. */

@@ -182,7 +182,7 @@ int unshared_check(struct track *track, const struct kho_collection_info *source
                           .objects = search.objects,
                           .count = search.count,
                           .is_denied = is_denied && search.count == 0,
-                          .listed = consent_option(search.has_older ? NULL : &search.lister),
+                          .digest = search.has_older ? 0 : digest,
                           .until_s = ended_s + RESULT_S + RESULT_FACTOR * (ended_s - began_s)};
     return 0;
 }
@@ -201,6 +201,8 @@ int unshared_refuse(const struct track *track)
                         "store them there; %srun 'kho mirror sync' once with an admin's --certs",
                         track->mirror->options->once ? "" : "stop this job, and ");
 
+    const struct ops_observer *observer = track->mirror->options->observer;
+    consent_set_digest(observer, result->digest);
     return ops_fail(
         track->mirror->error, KHO_ENOTDELETED,
         "a new copy would lack or revive %" PRIu64 " %s%s that only the target has erased; "
@@ -208,5 +210,5 @@ int unshared_refuse(const struct track *track)
         "and run 'kho mirror sync --reinstate%s' ('If a new copy is refused' in the mirror's "
         "guide)",
         result->count, result->objects ? "object" : "record", plural(result->count),
-        result->listed.text);
+        consent_option(observer).text);
 }

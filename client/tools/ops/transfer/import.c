@@ -28,7 +28,9 @@
 
 #include <internal/base/clock.h>
 #include <internal/base/family.h>
+#include <internal/base/hash.h>
 
+#include "client/tools/ops/base/consent.h"
 #include "client/tools/ops/base/escape.h"
 #include "client/tools/ops/base/memory.h"
 #include "client/tools/ops/base/text.h"
@@ -52,7 +54,9 @@ struct import {
     struct import_forecast forecast; /* only for a plan */
     uint32_t collection_id;          /* what the name meant at the start */
     bool has_groups;                 /* the collection has a separator */
-    uint64_t newest; /* the counter of the latest erasure that was known at the start */
+    /* In these sets, each key has the version counter of its latest erasure. */
+    struct key_set listed;     /* the keys that this import has named as left out */
+    struct key_set reinstated; /* those that the admin has confirmed as new registrations */
     struct import_source source;
     /* Each key has the number of its last record. In input that is read only once, a key whose
      * record this import has stored has that value's fingerprint instead, and one whose
@@ -149,16 +153,36 @@ static void report_slot(struct import *im, const struct batch *batch, const stru
         im->options->failed(im->options->arg, &failure);
 }
 
+static void erased_key_add(const struct import *im, struct key_set *keys, const void *key,
+                           size_t key_len)
+{
+    key_set_insert(keys, key, key_len)->number =
+        ledger_view_erased_below(&im->options->guard->view, key, key_len).counter;
+}
+
+/* The digest covers the erasures too, so a consent ends once a person is erased again. */
+static uint64_t erased_keys_digest(const struct key_set *keys)
+{
+    uint64_t digest = 0;
+    for (size_t i = 0; i < keys->capacity; i++)
+        if (keys->entries[i].high != 0)
+            digest += XXH3_64bits(&keys->entries[i], sizeof keys->entries[i]);
+    return digest;
+}
+
 /* Counts a record that is left out, and names it. Only the admin can tell whether the
  * person has registered again (R14.19). */
 static void count_erased(struct import *im, const void *key, size_t key_len, uint64_t line)
 {
     struct key_text text;
     im->counts.erased++;
-    if (!im->options->skip_erased)
-        ops_incomplete(im->options->observer, "%s:%llu: %s is left out, because it has been erased",
-                       im->options->splitter.source, (unsigned long long)line,
-                       key_escape(key, key_len, &text));
+    if (im->options->skip_erased)
+        return;
+
+    erased_key_add(im, &im->listed, key, key_len);
+    ops_incomplete(im->options->observer, "%s:%llu: %s is left out, because it has been erased",
+                   im->options->splitter.source, (unsigned long long)line,
+                   key_escape(key, key_len, &text));
 }
 
 /* The record may have been stored again by mistake or on purpose, so it is not deleted. */
@@ -620,14 +644,19 @@ static void preview_key(const struct import *im)
 }
 
 /* Returns the version up to which erasures do not concern the current record (R14.19). */
-static struct kho_version record_version(const struct import *im)
+static struct kho_version record_version(struct import *im)
 {
-    const struct kho_version proven = im->record.after_erasure;
-    const struct kho_version accepted = {kho_min(im->options->listed, im->newest), UINT32_MAX};
-    return im->options->reinstate && proven.counter <= accepted.counter ? accepted : proven;
+    const struct format_record *record = &im->record;
+    if (im->reinstated.count == 0 || !guard_knows_erased(im->options->guard, record->key,
+                                                         record->key_len, record->after_erasure))
+        return record->after_erasure;
+
+    const uint64_t counter = key_set_insert(&im->reinstated, record->key, record->key_len)->number;
+    return counter != UINT64_MAX ? (struct kho_version){counter, UINT32_MAX}
+                                 : record->after_erasure;
 }
 
-static bool record_is_erased(const struct import *im)
+static bool record_is_erased(struct import *im)
 {
     return im->options->guard != NULL && guard_knows_erased(im->options->guard, im->record.key,
                                                             im->record.key_len, record_version(im));
@@ -832,13 +861,21 @@ static void advance(struct import *im)
 
 /* --- Running an import ------------------------------------------------------------------------ */
 
+static void rewind_source(struct import *im)
+{
+    const int rc = import_source_rewind(&im->source);
+    im->have_record = im->reached_eof = false;
+    if (rc != 0)
+        ops_fail(im->error, OPS_EFAILED, "cannot seek to the start of %s: %s",
+                 im->options->splitter.source, strerror(-rc));
+}
+
 /* Reads a regular file once before the import. This checks it, and finds the last record of each
  * key, so that repeated runs store the same records. Returns false if the file is refused, or if it
  * has errors and no valid record. */
 static bool look_ahead(struct import *im)
 {
     bool has_errors = false, is_refused = false;
-    const char *source = im->options->splitter.source;
     int rc;
     while ((rc = import_source_next(&im->source, &im->record)) != 0) {
         if (rc == 1) {
@@ -872,10 +909,7 @@ static bool look_ahead(struct import *im)
     }
 
     im->looked_ahead = true;
-    rc = import_source_rewind(&im->source);
-    if (rc != 0)
-        ops_fail(im->error, OPS_EFAILED, "cannot seek to the start of %s: %s", source,
-                 strerror(-rc));
+    rewind_source(im);
     return im->expected > 0 || !has_errors;
 }
 
@@ -953,7 +987,6 @@ static void consider_origin(struct import *im)
             rc = ledger_load(&guard->view.found, guard->connection, origins.ids[i], &failure);
     free(origins.ids);
 
-    im->newest = ledger_view_newest(&guard->view).counter;
     if (rc == 0 || (rc == KHO_EDENIED && im->options->reinstate))
         return;
 
@@ -965,6 +998,40 @@ static void consider_origin(struct import *im)
     im->have_record = false;
 }
 
+/* Reads the file once more, and reinstates its erased keys if the admin has confirmed exactly
+ * those. Otherwise the import leaves them out, and so lists them again. */
+static void consider_consent(struct import *im)
+{
+    const struct import_options *options = im->options;
+    if (options->guard == NULL || options->listed == NULL || im->stopping || im->counts.failed > 0)
+        return;
+    if (!im->source.can_rewind) {
+        ops_fail(im->error, OPS_EUSAGE,
+                 "nothing was imported, because --listed must check all keys first, and a pipe "
+                 "can be read only once; save the input to a file, and import that");
+        im->stopping = true;
+        im->have_record = false;
+        return;
+    }
+
+    struct key_set erased = {};
+    rewind_source(im);
+    for (int rc; (rc = import_source_next(&im->source, &im->record)) != 0;)
+        if (rc == 1 && record_is_erased(im))
+            erased_key_add(im, &erased, im->record.key, im->record.key_len);
+    rewind_source(im);
+
+    uint64_t digest = erased_keys_digest(&erased);
+    if (consent_check(&(struct ops_observer){.listed = &digest}, options->listed, NULL) == 0) {
+        im->reinstated = erased;
+        return;
+    }
+    ops_warn(options->observer,
+             "warning: the listed keys have changed since the earlier import, so none is "
+             "reinstated");
+    key_set_fini(&erased);
+}
+
 static struct import *import_create(const struct import_options *options,
                                     struct import_result *ret_result, struct ops_error *error)
 {
@@ -974,8 +1041,6 @@ static struct import *import_create(const struct import_options *options,
     im->result = ret_result;
     ret_result->key_count = 0;
     error->status = 0;
-    if (options->guard != NULL)
-        im->newest = ledger_view_newest(&options->guard->view).counter;
     import_source_init(&im->source, options);
     return im;
 }
@@ -1004,8 +1069,7 @@ static int report_and_destroy(struct import *im, struct import_result *ret_resul
                  "--format",
                  s->options.source);
 
-    /* A later erasure may be that of a key which was stored, and so was never listed. */
-    ret_result->listed = im->newest;
+    consent_set_digest(im->options->observer, erased_keys_digest(&im->listed));
     ret_result->counts = im->counts;
     ret_result->layout = layout_of(im);
 
@@ -1014,6 +1078,8 @@ static int report_and_destroy(struct import *im, struct import_result *ret_resul
 
     import_source_fini(&im->source);
     key_set_fini(&im->key_set);
+    key_set_fini(&im->listed);
+    key_set_fini(&im->reinstated);
     free(im);
     return error->status;
 }
@@ -1029,8 +1095,10 @@ int import_run(struct connection *connection, const struct import_options *optio
     im->connection = connection;
     im->plan = options->plan ? ret_result : NULL;
     bool usable = !im->source.can_rewind || look_ahead(im);
-    if (error->status == 0 && usable)
+    if (error->status == 0 && usable) {
         consider_origin(im);
+        consider_consent(im);
+    }
 
     if (error->status == 0 && usable && options->create) {
         int rc = connection_create_collection(connection, options->collection);
@@ -1051,6 +1119,7 @@ int import_dry_run(const struct import_options *options, struct import_result *r
     double begun = seconds_now();
 
     consider_origin(im);
+    consider_consent(im);
     while (im->have_record || read_next_record(im)) {
         im->have_record = false;
         struct key_set_entry *entry =

@@ -28,8 +28,10 @@ struct import_options {
     /* It leaves out the erased keys, and has had a guard_check(). NULL is allowed. */
     struct guard *guard;
     bool skip_erased; /* the erased keys are not named, and do not make the result incomplete */
-    bool reinstate;   /* the erasures up to the version counter `listed` leave nothing out */
-    uint64_t listed;
+    /* The erased keys of a regular file are stored, if `listed` has the digest (consent.h) that the
+     * observer has got from an earlier import of the same keys. `listed` may be NULL. */
+    bool reinstate;
+    const char *listed;
     bool accept_lost_files; /* the cluster may lack the ledger of an exported collection */
     bool erasable; /* the collection has or can get erasures, so `guard` must admit each write */
     /* Is called for each failure that does not end the import. failure->status is OPS_EFAILED for
@@ -66,7 +68,6 @@ struct import_result {
         uint64_t line;
     } keys[IMPORT_PREVIEW_KEYS];
     size_t key_count;
-    uint64_t listed; /* the options' `listed` that would reinstate the keys that were left out */
 };
 
 /* Runs the import until it has finished or SIGINT arrives. A regular file is read twice, and
