@@ -121,14 +121,16 @@ def test_a_loss_brings_no_value_back_that_was_erased_before_the_lock(clusters):
 
 
 @pytest.mark.slow
-def test_a_mirror_passes_a_first_lock_on_after_the_deletions(clusters):
+@pytest.mark.parametrize("first_s", [None, 1])
+def test_a_mirror_passes_a_longer_lock_on_after_the_deletions(clusters, first_s):
     main, spare = clusters.loopback("abc"), clusters.loopback("def")
     names, to = ("current", "behind"), ("--to", spare.seeds(), "--to-certs", issue("admin", "mirror"))
     for name in names:
-        main.kho("collection", "create", name)
+        main.kho("collection", "create", name, *(("--locked-for", f"{first_s}s", "--yes") if first_s else ()))
         for key in "erased", "kept":
             main.kho("put", name, key, "value")
     main.kho("mirror", "sync", *names, *to)
+    time.sleep(first_s or 0)
     for name in names:
         main.kho("erase", name, "erased", "--receipt", "receipts")
         main.kho("collection", "set", name, "--locked-for", "10y", "--yes")
@@ -136,7 +138,7 @@ def test_a_mirror_passes_a_first_lock_on_after_the_deletions(clusters):
     say("without a grant, a mirror gets the map but no deletion")
     main.kho("mirror", "sync", "current", *to)
     assert main.kho("mirror", "sync", "behind", *to, "--certs", issue("service", "mirror"), expect=None).code != 0
-    assert [bool(collections(spare)[name]["locked_for_s"]) for name in names] == [True, False]
+    assert [collections(spare)[name]["locked_for_s"] for name in names] == [315576000, first_s]
     main.kho("cluster", "fence", "--yes", expect=None)
     promoted = spare.kho("mirror", "promote", "--accept-grants", "--accept-lost-source", "--yes", expect=8)
     assert "behind does not get the source's new lock" in " ".join(promoted.text.split())
