@@ -13,6 +13,7 @@
 #include <sys/stat.h>
 #include <time.h>
 
+#include <openssl/sha.h>
 #include <openssl/ssl.h>
 #include <openssl/x509v3.h>
 
@@ -62,28 +63,21 @@ static int leave(int status)
     return status;
 }
 
-/* EVP_sha256() would look the algorithm up for each digest, which costs more than a small one. */
-static EVP_MD *sha256;
-static CRYPTO_ONCE sha256_once = CRYPTO_ONCE_STATIC_INIT;
-
-static void sha256_fetch(void)
-{
-    sha256 = EVP_MD_fetch(NULL, "SHA256", NULL);
-}
-
+/* Each write to a locked collection needs a small digest, so this avoids EVP as sha256.h does.
+ * These functions have no shared state, and need no enter(). */
+#pragma GCC diagnostic push
+#pragma GCC diagnostic ignored "-Wdeprecated-declarations"
 static int crypto_digest(const struct crypto_bytes *parts, size_t count,
                          uint8_t ret_digest[CRYPTO_DIGEST_SIZE])
 {
-    enter();
-    EVP_MD_CTX *context = EVP_MD_CTX_new();
-    bool done = context != NULL && CRYPTO_THREAD_run_once(&sha256_once, sha256_fetch) == 1 &&
-                EVP_DigestInit_ex(context, sha256 != NULL ? sha256 : EVP_sha256(), NULL) == 1;
-    for (size_t i = 0; done && i < count; i++)
-        done = EVP_DigestUpdate(context, parts[i].data, parts[i].len) == 1;
-    done = done && EVP_DigestFinal_ex(context, ret_digest, NULL) == 1;
-    EVP_MD_CTX_free(context);
-    return leave(done ? 0 : -ENOMEM);
+    SHA256_CTX context;
+    SHA256_Init(&context);
+    for (size_t i = 0; i < count; i++)
+        SHA256_Update(&context, parts[i].data, parts[i].len);
+    SHA256_Final(ret_digest, &context);
+    return 0;
 }
+#pragma GCC diagnostic pop
 
 static int crypto_sign(const struct crypto *crypto, struct crypto_bytes message,
                        uint8_t *ret_signature)

@@ -8,6 +8,7 @@
 #include "node/server/data/attested.h"
 
 enum { SUBJECT_HASH_AT = 16 }; /* the high half of the key's hash, which tells most keys apart */
+enum { NEARBY_SUBJECTS = 16 };
 
 static struct known_voucher known_of(const struct server *server, const uint8_t *voucher,
                                      const struct attestation_subject *subject)
@@ -104,12 +105,14 @@ void vouched_end(struct server *server)
     server->vouching.frame.count = 0;
 }
 
-/* Records usually come in the order of their promises, so the search begins at *next. */
-static bool voucher_lists(const uint8_t *voucher, const uint8_t *subject, uint32_t *next)
+/* Searches at most `limit` subjects, beginning at *next. */
+static bool voucher_lists(const uint8_t *voucher, const uint8_t *subject, uint32_t limit,
+                          uint32_t *next)
 {
     const uint32_t count = voucher_count(voucher);
     const uint64_t hash = kho_load64(subject + SUBJECT_HASH_AT);
-    for (uint32_t left = count, index = *next; left > 0; left--, index++) {
+    for (uint32_t left = (uint32_t)kho_min(count, limit), index = *next; left > 0;
+         left--, index++) {
         index = index < count ? index : 0;
         const uint8_t *listed = voucher + voucher_size(index);
         if (kho_load64(listed + SUBJECT_HASH_AT) == hash &&
@@ -122,11 +125,23 @@ static bool voucher_lists(const uint8_t *voucher, const uint8_t *subject, uint32
     return false;
 }
 
-int vouched_check(struct server *server, struct lock lock, const struct store_entry *entry)
+/* Returns true if such searches find the subject in the vouchers of a quorum. */
+static bool quorum_lists(struct server *server, const struct store_entry *entry,
+                         const uint8_t *subject, uint32_t limit)
 {
     struct vouching *vouching = &server->vouching;
+    uint8_t signers[ATTESTATIONS_PER_FRAME_MAX][ATTESTATION_SIZE];
+    struct attestations proof = {.bytes = (const uint8_t *)signers};
+    for (uint32_t i = 0; i < vouching->frame.count; i++)
+        if (voucher_lists(vouching->frame.items[i], subject, limit, &vouching->next[i]))
+            memcpy(signers[proof.count++], vouching->frame.items[i], ATTESTATION_SIZE);
+    return attested_by_quorum(store_map(server->store), entry->partition, entry->replicas, proof);
+}
+
+int vouched_check(struct server *server, struct lock lock, const struct store_entry *entry)
+{
     const struct record *record = &entry->record;
-    if (vouching->frame.count == 0)
+    if (server->vouching.frame.count == 0)
         return KHO_EDENIED;
 
     struct attestation_subject subject = {
@@ -137,12 +152,10 @@ int vouched_check(struct server *server, struct lock lock, const struct store_en
         return status;
     attestation_subject_encode(&subject, encoded);
 
-    uint8_t signers[ATTESTATIONS_PER_FRAME_MAX][ATTESTATION_SIZE];
-    struct attestations proof = {.bytes = (const uint8_t *)signers};
-    for (uint32_t i = 0; i < vouching->frame.count; i++)
-        if (voucher_lists(vouching->frame.items[i], encoded, &vouching->next[i]))
-            memcpy(signers[proof.count++], vouching->frame.items[i], ATTESTATION_SIZE);
-    return attested_by_quorum(store_map(server->store), entry->partition, entry->replicas, proof)
+    /* Records usually come in the order of their promises. A whole search would go through all the
+     * frame's vouchers that lack the record. */
+    return quorum_lists(server, entry, encoded, NEARBY_SUBJECTS) ||
+                   quorum_lists(server, entry, encoded, VOUCHER_SUBJECTS_MAX)
                ? 0
                : KHO_EDENIED;
 }

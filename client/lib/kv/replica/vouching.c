@@ -5,9 +5,9 @@
 enum {
     /* The vouchers of one key op leave room for a write block and its labels. */
     VOUCHERS_BYTES_MAX = 160 << 10,
-    /* The records of one PREPARE should fit into a frame together with their vouchers. Larger ones
-     * still share a signature, because a small voucher is cheap to repeat. */
-    BATCH_BYTES = 200 << 10,
+    /* The records of one PREPARE should fit into about two frames, each of which repeats their
+     * vouchers. Larger ones still share a signature, because a small voucher is cheap to repeat. */
+    BATCH_BYTES = 400 << 10,
     BATCH_RECORDS_MIN = 32
 };
 
