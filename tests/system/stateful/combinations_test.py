@@ -27,6 +27,7 @@ from cluster import NODES, Authority
 from comparison import values
 from harness import Sandbox, check, say
 from members import share_ports
+from properties import Oracle, Seen
 from raw_objects import binding
 from slips import REFUSALS, SLIP_KINDS, Slips
 from steps import KINDS, Dice, parse, unparse
@@ -470,6 +471,16 @@ def test_no_step_changes_a_locked_record(clusters, authority, name):
         "tamper NAME undo refused; back_up; restore backups NAME 2 new; rename new NAME refused; purge new; mirror;"
         "failover partly; mirror; purge NAME refused; back_up; disaster backups;"
         "tamper NAME delete refused").replace("NAME", name)))
+
+
+@pytest.mark.parametrize("after", ({}, {1: Seen("people", "people", {}, True)}, {1: Seen("people", "people", {"3": "step-2"}, True)},
+                                   {1: Seen("people", "people", {"3": "first"})}), ids=("dropped", "lost", "changed", "unlocked"))
+def test_the_oracle_excuses_no_step_that_harms_a_locked_record(after):
+    oracle = Oracle()
+    oracle.check("site", {1: Seen("people", "people", {"3": "first"}, True)}, {})
+    oracle.locked.add(("site", 1))
+    with pytest.raises(AssertionError, match="locked"):
+        oracle.check("site", after, {"people": "gone"})
 
 
 @pytest.mark.slow
