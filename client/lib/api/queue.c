@@ -836,7 +836,7 @@ static int take_available(struct kho_queue *q, struct kho_completion *ret, int c
 {
     int count = 0;
     lock(q);
-    if (shared_loop_is_polled(&q->loop) && !is_ready(q))
+    if (!is_ready(q) && shared_loop_note_poll(&q->loop))
         loop_receive(q);
 
     for (; count < capacity && q->event_count > 0; q->event_count--)

@@ -233,8 +233,15 @@ void shared_loop_leave(struct shared_loop *shared, enum loop_watcher watcher)
     shared->runner = RUNNER_FREE;
 }
 
-bool shared_loop_is_polled(const struct shared_loop *shared)
+bool shared_loop_note_poll(struct shared_loop *shared)
 {
+    /* An edge-triggered poller has used up its event, and any other would spin. Enabling the
+     * descriptors again makes a new event, but only if a poll has dropped the old one. */
+    if (shared->runner == RUNNER_CALLER && shared->watcher == WATCHER_PROGRAM) {
+        struct epoll_event events[2];
+        watcher_set(shared, WATCHER_NONE);
+        (void)epoll_wait(shared->program_fd, events, KHO_COUNT_OF(events), 0);
+    }
     return shared->runner == RUNNER_FREE && shared->watcher == WATCHER_PROGRAM;
 }
 

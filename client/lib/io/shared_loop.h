@@ -64,8 +64,10 @@ bool shared_loop_take(struct shared_loop *shared, enum loop_watcher watcher);
 /* Ends a successful shared_loop_take(). WATCHER_NONE is only for a caller that has just polled,
  * and it means WATCHER_OWNER unless such callers follow each other closely. */
 void shared_loop_leave(struct shared_loop *shared, enum loop_watcher watcher);
-/* Returns true if the loop is free, and the program polls its descriptors. */
-bool shared_loop_is_polled(const struct shared_loop *shared);
+/* Notes that the program has polled. Returns true if the loop is free, and has left its descriptors
+ * to the program. If another caller runs the loop, the program is woken again once that has left.
+ */
+bool shared_loop_note_poll(struct shared_loop *shared);
 /* If the loop is free, makes the owner poll its descriptors. */
 void shared_loop_watch(struct shared_loop *shared);
 

@@ -6,6 +6,7 @@
 #include <stdint.h>
 
 #include <cmocka.h>
+#include <sys/epoll.h>
 #include <sys/eventfd.h>
 #include <unistd.h>
 
@@ -90,6 +91,31 @@ static void owner_watches_on_request(void **state)
     assert_int_equal(shared.runner, RUNNER_OWNER);
 }
 
+/* An edge-triggered program that is woken while another thread runs the loop is woken again. */
+static void program_loses_no_event(void **state)
+{
+    (void)state;
+    struct epoll_event event = {.events = EPOLLIN | EPOLLET};
+    int ready_fd = eventfd(0, EFD_NONBLOCK), poller = epoll_create1(0);
+    assert_int_equal(shared_loop_add_program(&shared, ready_fd), 0);
+    assert_int_equal(epoll_ctl(poller, EPOLL_CTL_ADD, shared.program_fd, &event), 0);
+    pthread_t owner = borrow_loop();
+    shared_loop_leave(&shared, WATCHER_PROGRAM);
+    assert_true(shared_loop_take(&shared, WATCHER_PROGRAM));
+
+    assert_int_equal(eventfd_write(input_fd, 1), 0);
+    assert_int_equal(epoll_wait(poller, &event, 1, 0), 1);
+    assert_false(shared_loop_note_poll(&shared));
+    shared_loop_leave(&shared, WATCHER_PROGRAM);
+    assert_int_equal(epoll_wait(poller, &event, 1, 0), 1);
+    assert_true(shared_loop_note_poll(&shared));
+
+    pthread_mutex_unlock(&mutex);
+    pthread_join(owner, NULL);
+    close(poller);
+    close(ready_fd);
+}
+
 static int setup(void **state)
 {
     (void)state;
@@ -117,6 +143,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(owner_takes_back_unwatched_loop, setup, teardown),
         cmocka_unit_test_setup_teardown(owner_watches_on_request, setup, teardown),
+        cmocka_unit_test_setup_teardown(program_loses_no_event, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
