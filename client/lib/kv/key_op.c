@@ -824,6 +824,26 @@ void key_op_abort(struct client *client, struct key_op *key_op, int status)
     transition_to_ended(client, key_op);
 }
 
+/* If no replica has stored the proposal of a run, its puts share the refusal. Otherwise each would
+ * take over in turn, and propose all the earlier ones again. A damaged value concerns only the last
+ * put, and a lock may admit the first. */
+static void end_failed(struct client *client, struct key_op *key_op, int status)
+{
+    status = result_precise_status(client, key_op, status);
+    doubt_note_ballot_end(key_op);
+    const bool is_shared = key_op->state == KEY_OP_PROPOSING && !key_op_in_doubt(key_op) &&
+                           status != KHO_ECHECKSUM && status != KHO_ELOCKED;
+
+    for (uint32_t i = 0; is_shared && i < run_superseded(key_op); i++) {
+        struct key_op *put = key_op->run->puts[i].key_op;
+        if (put == NULL)
+            continue;
+        run_leave(put); /* one that left only with its end would be in doubt */
+        key_op_abort(client, put, status);
+    }
+    key_op_abort(client, key_op, status);
+}
+
 /* The available replicas cannot complete the key op. If a replica is unavailable only because it is
  * slow, the key op waits for it. It also waits while the client checks whether its map is
  * outdated, and is then advanced or restarted. Otherwise it ends with its `error`, or with
@@ -838,7 +858,7 @@ static void key_op_fail(struct client *client, struct key_op *key_op, struct kho
         key_op_advance(client, key_op, now);
     else if (!waits || status != KHO_EUNAVAILABLE ||
              !epoch_check(client, key_op->call->call.deadline_ns, now))
-        key_op_abort(client, key_op, status);
+        end_failed(client, key_op, status);
 }
 
 /* --- Lagging replicas (R8.8) ------------------------------------------------------------------ */

@@ -58,6 +58,35 @@ static void test_one_key_in_order(void **state)
     story_end(s);
 }
 
+/* A quota refuses all puts of a run at once, and leaves none in doubt. */
+static void test_refused_run(void **state)
+{
+    (void)state;
+    enum { PUTS = 600 };
+    static struct kho_item items[PUTS];
+    const struct kho_collection_info settings = {.name = "records", .quota_bytes = 1};
+    struct call_result call = {0};
+    begin();
+    int submitted = submit_collection_set(&call, s->admin, &settings, KHO_SET_QUOTA, 0);
+    assert_int_equal(story_finish(s, &call, submitted), 0);
+    story_run_ms(s, 100);
+    expect(CLIENT_GET, 0);
+
+    for (unsigned i = 0; i < PUTS; i++)
+        items[i] = (struct kho_item){.key = "k", .key_len = 1, .value = "w", .value_len = 1};
+    forget_traffic();
+    story_await(s, &call, submit_records(&call, s->client, CLIENT_PUT, "records", items, PUTS, 0));
+    assert_int_equal(received(N0, WIRE_WRITE), PUTS);
+
+    for (unsigned i = 0; i < PUTS; i++) {
+        assert_int_equal(call.results[i].status, KHO_EQUOTA);
+        assert_int_equal(call.results[i].outcome, KHO_NOT_APPLIED);
+    }
+    story_expect(s, "k", "v");
+    call_result_fini(&call);
+    story_end(s);
+}
+
 /* A write reaches a node that was down when that node returns, and a flush waits for that. A single
  * call is retained even if it exceeds retained_bytes_max. */
 static void test_retained_until_return(void **state)
@@ -285,6 +314,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_results),
         cmocka_unit_test(test_one_key_in_order),
+        cmocka_unit_test(test_refused_run),
         cmocka_unit_test(test_retained_until_return),
         cmocka_unit_test(test_flush_reports_missed_write),
         cmocka_unit_test(test_retained_values_are_bounded),

@@ -6,7 +6,7 @@
  * and the proposal has its label for the audit log (superseded.h).
  *
  * Any put can leave a run, as at its deadline. If the last one does, the one before it takes over.
- */
+ * If the replicas refuse the proposal, though, all its puts fail. */
 #ifndef KHO_CLIENT_LIB_KV_STATE_RUN_H
 #define KHO_CLIENT_LIB_KV_STATE_RUN_H
 
