@@ -131,11 +131,16 @@ static void request_frame_prefetch(const struct client *client, const struct req
         return;
     const struct key_op *key_op = later->key_op;
     prefetch_bytes(key_op->replica_ops, key_op->replica_count * sizeof *later);
-    if (key_op->state == KEY_OP_PROPOSING &&
-        key_op->acks != 0) { /* the response may end the write */
+    if (key_op_is_running(key_op))
+        prefetch_proposer(key_op->call, key_op->index);
+    if (frame->kind == REPLICA_OP_READ)
+        kho_prefetch_write(key_op->record.key);
+
+    const bool may_end_write = key_op->state == KEY_OP_PROPOSING && key_op->acks != 0;
+    if (may_end_write || key_op->state == KEY_OP_READING)
         prefetch_bytes(&key_op->call->results[key_op->index], offsetof(struct kho_result, token));
+    if (may_end_write)
         key_queue_prefetch_leave(key_op);
-    }
 }
 
 /* Passes on the entries of a response to a PROBE or a PREPARE. `voucher` may be NULL. */
