@@ -215,6 +215,14 @@ def test_one_record_that_vanishes_is_noticed(site):
     load(site, "people", [100], "later")
     with site.after_a_round():
         assert alarms() == set()
+
+    # A point without changes does not store the census again.
+    census = os.stat(path("backup", "census.people.bin")).st_mtime_ns
+    Path(path("backup", "census-update.people.bin")).unlink(missing_ok=True)
+    assert site.alarms_after_a_point() == set()
+    assert os.stat(path("backup", "census.people.bin")).st_mtime_ns == census
+    assert os.path.exists(path("backup", "census-update.people.bin"))
+
     node.stop()
     shutil.rmtree(node.data)
     os.rename(path("snapshot"), node.data)

@@ -25,7 +25,7 @@ KEY = "--key-file", "keys"
 PRUNE = *KEY, "--own-clock", "--retention", "30d"
 POINTS, PIECES, ALARMS = r".*\.(full|incremental)", r".*\.piece\.\d+", r"alarm\..*\.keep"
 INDEXES = r".*\.index\.\d+"
-DERIVED = INDEXES + r"|census\..*|tally|lock|lock-(rules|full|readers)"
+DERIVED = INDEXES + r"|census[.-].*|tally|lock|lock-(rules|full|readers)"
 UNSUPPORTED = 125
 
 

@@ -1,6 +1,7 @@
 /* census_file.h: stores a collection's census in the backup directory, as census.NAME.bin.
  *
- * It is a cache file (cache_file.h) with a header (census_file.c) and the entries. */
+ * It is a cache file (cache_file.h) with a header (census_file.c) and the entries. While the
+ * entries do not change, only a later header is stored, as census-update.NAME.bin. */
 #ifndef KHO_CLIENT_TOOLS_OPS_BACKUP_CHECK_CENSUS_FILE_H
 #define KHO_CLIENT_TOOLS_OPS_BACKUP_CHECK_CENSUS_FILE_H
 
@@ -27,10 +28,10 @@ struct census_position {
 int census_file_read(const struct catalog *catalog, const char *name,
                      struct census_position *ret_position, struct census *ret_census,
                      struct ops_error *error);
-/* Replaces the file atomically. Returns 0 or -errno. */
+/* Replaces the census atomically. Returns 0 or -errno. */
 int census_file_write(const struct catalog *catalog, const char *name,
                       const struct census_position *position, const struct census *census);
-/* Tries to remove the file. */
+/* Tries to remove the files. */
 void census_file_remove(const struct catalog *catalog, const char *name);
 
 #endif
