@@ -25,6 +25,8 @@ enum step {
     STEP_NONE
 };
 
+enum { THROTTLED_OPERATIONS_MAX = 60 }; /* per second */
+
 static const struct kho_grant wanted_grants[] = {
     [STEP_WRITE_RECORDS] = {"registry", "registration", 1, KHO_RIGHT_WRITE | KHO_RIGHT_LIST,
                             FAKE_FOREVER_S},
@@ -149,7 +151,7 @@ static struct kho_security_change throttling_begin(struct grants *g)
     g->disturbances_left--;
     g->pending |= 1u << step;
     g->disturbed |= 1u << step;
-    return limit_of(step, rng_between(&g->rng, 10, 60));
+    return limit_of(step, rng_between(&g->rng, 10, THROTTLED_OPERATIONS_MAX));
 }
 
 /* Half of the disturbances concern the spy. */
@@ -289,10 +291,19 @@ bool grants_restore(struct workload *w, struct sim_client *admin)
     return changes;
 }
 
+/* Only the map can tell, because a limit whose call was in doubt may take effect after the call
+ * that was to lift it. */
 bool grants_are_throttled(const struct workload *w, bool writers)
 {
-    enum step step = writers ? STEP_UNTHROTTLE_WRITERS : STEP_UNTHROTTLE_READERS;
-    return w->grants != NULL && (w->grants->pending >> step & 1) != 0;
+    const char *service = wanted_grants[writers ? STEP_WRITE_RECORDS : STEP_READ_RECORDS].service;
+    const struct map *map = workload_newest_map(w);
+    for (uint32_t i = 0; map != NULL && i < map->security.limit_count; i++) {
+        struct kho_limit limit;
+        map_limit(&map->security, i, &limit);
+        if (strcmp(limit.service, service) == 0)
+            return limit.operations <= THROTTLED_OPERATIONS_MAX;
+    }
+    return false;
 }
 
 struct sim_client *grants_pick_reader(struct workload *w, struct sim_client *admin)

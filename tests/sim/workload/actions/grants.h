@@ -25,7 +25,7 @@ void grants_start_changes(struct workload *workload);
 /* After the faults: restores all grants. Every change must
  * succeed. Returns true if the map may have changed. */
 bool grants_restore(struct workload *workload, struct sim_client *admin);
-/* Returns true if the admin has yet to lift a very low rate limit of the writers or readers. */
+/* Returns true if the map has a very low rate limit for the writers or the readers. */
 bool grants_are_throttled(const struct workload *workload, bool writers);
 /* Returns the client for the reads after the faults: a read-only one, or `admin`. */
 struct sim_client *grants_pick_reader(struct workload *workload, struct sim_client *admin);
