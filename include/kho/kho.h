@@ -209,7 +209,8 @@ KHO_API int kho_set_actor(struct kho *client, const char *actor);
 /* --- Records ---------------------------------------------------------------------------------- */
 
 /* kho_put stores records, and kho_del deletes them. Deleting an absent key succeeds, and writes a
- * tombstone.
+ * tombstone. If an index is full, it writes none, so its result has the version zero. It then fails
+ * with KHO_EFULL unless all replicas respond.
  *
  * Each of the five calls in this section takes `count` items (1 to KHO_BATCH_MAX) of one
  * collection. The callback receives one result per item. If ret_call is not NULL, it receives the
