@@ -82,8 +82,9 @@ def brief(matched):
             lines.append([row["title"], label + COLD_MARK * is_cold(best), _verdict(row, best)])
 
     processor = matched["machine"].split(",")[0]
+    measures = "measures that, and " if "saturated" in matched else ""
     return "\n".join([
-        _wrap(f"{_headline(matched)}All processes shared {processor} and one disk. `bench/compare --matched` measures that, and "
+        _wrap(f"{_headline(matched)}All processes shared {processor} and one disk. `bench/compare --matched` {measures}"
               f"compares these loads [on equal terms](bench/README.md#on-equal-terms) with {_peers(matched)}.{gaps(matched)}"),
         _grid(lines)])
 
