@@ -731,6 +731,8 @@ int restore_keys_write(struct restore_keys *keys, struct ops_error *error)
         if (key->action <= KEY_OVERWRITE)
             rc = key->head.body != NULL ? write_object(keys, key, error)
                                         : write_key(keys, key, error);
+        else if (key->action == KEY_SAME && key->mends) /* an earlier run may have ended too soon */
+            rc = fail(key, head_touch(keys, key), error);
 
         /* No second run could write this key, so it must not stop the others. */
         if (rc == KHO_ELOCKED) {

@@ -56,7 +56,8 @@ struct lead_query {
     struct waited_status waited;
     struct kho_map map; /* of the chain's last point */
     uint64_t before_ms;
-    uint32_t exact; /* its nodes that have dated no write ahead since then */
+    uint32_t responded; /* how many of its nodes have responded */
+    bool has_lead;      /* one of those may have dated a write ahead since then */
 };
 
 static void status_cb(struct kho *client, int status, const struct kho_node_status *nodes,
@@ -66,10 +67,13 @@ static void status_cb(struct kho *client, int status, const struct kho_node_stat
     for (uint32_t k = 0; status == 0 && k < query->map.node_count; k++) {
         struct kho_map_node saved;
         kho_map_node(&query->map, k, &saved);
-        for (const struct kho_node_status *node = nodes; node < nodes + count; node++)
-            query->exact +=
-                memcmp(node->incarnation, saved.incarnation, sizeof saved.incarnation) == 0 &&
-                node->status == 0 && node_stat(node, STAT_dated_ahead_until_ms) < query->before_ms;
+        for (const struct kho_node_status *node = nodes; node < nodes + count; node++) {
+            if (node->status != 0 ||
+                memcmp(node->incarnation, saved.incarnation, sizeof saved.incarnation) != 0)
+                continue;
+            query->responded++;
+            query->has_lead |= node_stat(node, STAT_dated_ahead_until_ms) >= query->before_ms;
+        }
     }
     waited_status_cb(client, status, &query->waited);
 }
@@ -92,7 +96,7 @@ static bool dates_are_exact(const struct point_chain *chain, const struct invent
 
     const int rc = kho_status(connection->client, STATUS_MS, status_cb, &query);
     (void)connection_await(connection, rc, &query.waited);
-    return 2 * (query.map.node_count - query.exact) < saved.replicas;
+    return !query.has_lead && 2 * (query.map.node_count - query.responded) < saved.replicas;
 }
 
 int undated_keys_find(struct undated_keys *keys, const struct point_chain *chain,
