@@ -4,6 +4,8 @@
 #ifndef KHO_CLIENT_LIB_ERASURE_ERASE_H
 #define KHO_CLIENT_LIB_ERASURE_ERASE_H
 
+#include <internal/api/erase_flags.h>
+
 #include "client/lib/base/result.h"
 
 /* With this flag, the call ends only once the clocks have passed its entries, as kho_erase does. A

@@ -1,5 +1,6 @@
 /* lock_test.c: a record of a locked collection changes for no service, no admin and no map (R20).
  * The service "tax" may write. Many of its requests are hand-made, as a modified client's are. */
+#include <internal/api/erase_flags.h>
 #include <internal/proto/erasure.h>
 #include <internal/proto/voucher.h>
 
@@ -454,15 +455,22 @@ static struct version present_version(void)
 }
 
 /* Erases a key as an admin's tools do for an entry of the ledger. */
-static int apply_entry(struct sim_client *client, const char *key, struct version entry)
+static int apply_entry_with(unsigned flags, struct sim_client *client, const char *key,
+                            struct version entry)
 {
     struct call_result call = {0};
     const struct kho_item item = {.key = key,
                                   .key_len = strlen(key),
                                   .condition = KHO_IF_NEWER,
                                   .version = {entry.counter, entry.writer}};
-    const struct kho_erasure erasure = {.collection = VAULT, .items = &item, .count = 1};
+    const struct kho_erasure erasure = {
+        .collection = VAULT, .items = &item, .count = 1, .flags = flags};
     return wait_status(client, &call, submit_erase(&call, client, &erasure, 10000));
+}
+
+static int apply_entry(struct sim_client *client, const char *key, struct version entry)
+{
+    return apply_entry_with(ERASE_AFTER_LOSS, client, key, entry);
 }
 
 /* The service writes an entry, and deletes nothing. */
@@ -505,6 +513,7 @@ static void only_an_entry_from_a_gap_erases(void **state)
     assert_int_equal(apply_entry(s->client, "early", lapsed), KHO_ELOCKED);
     assert_int_equal(apply_entry(s->client, "lapsed", present_version()), KHO_ELOCKED);
     assert_int_equal(apply_entry(tax, "early", unlocked), KHO_ELOCKED);
+    assert_int_equal(apply_entry_with(0, s->client, "early", unlocked), KHO_ELOCKED);
     expect(tax, "early", "paid");
 
     assert_int_equal(apply_entry(s->client, "early", unlocked), 0);

@@ -102,6 +102,7 @@ def test_a_loss_brings_no_value_back_that_was_erased_before_the_lock(clusters):
     cluster.kho("collection", "create", "events")
     for number, key in enumerate(("erased", "twice", "kept")):
         cluster.kho("put", "events", key, f"marker-{number}")
+    foreign = raw_objects.connect(cluster).put("events", "foreign", b"").version
     cluster.grant("officer", "events", "erase")
     await_replicas(cluster)
     cluster.stop("a")
@@ -116,8 +117,13 @@ def test_a_loss_brings_no_value_back_that_was_erased_before_the_lock(clusters):
     ledger = next(info.ledgers[0] for info in client.collections() if info.name == "events")
     wait_for("the repair of the ledger", lambda: cluster.kho("repair", ledger, expect=None).code == 0)
     assert "covers locked records" in " ".join(lose_two_nodes(cluster).text.split())
-    assert sorted(records(cluster, "events")) == ["kept", "now-kept", "now-twice"]
+    assert sorted(records(cluster, "events")) == ["foreign", "kept", "now-kept", "now-twice"]
     wait_for("the recompaction", lambda: on_disk(cluster) == {b"marker-2"})
+
+    say("another cluster's erasure from before the lock, which arrives only now, erases nothing")
+    forge_entry(client, "events", "foreign", foreign)
+    assert "only after the lock" in " ".join(cluster.kho("cluster", "accept-loss", "--yes", expect=8).text.split())
+    assert "foreign" in records(cluster, "events")
 
 
 @pytest.mark.slow
@@ -227,6 +233,11 @@ def test_a_backup_brings_back_what_a_loss_has_taken(clusters):
     assert [client.get("vault", key) for key in ("lost 100%", "resent", "survivor")] == [b"paid", b"another value", b"paid"]
     is_locked(cluster, "del", "vault", "lost 100%")
     cluster.kho("restore", "backups", "scans", "--keys-from", "scans", "--escaped", "--yes")
+
+    say("a second run writes the head back too, because the first may have ended before that")
+    version = client.stat("scans", "holed").version
+    cluster.kho("restore", "backups", "scans", "holed", "--yes")
+    assert client.stat("scans", "holed").version != version
     assert cluster.kho("get", "scans", "lost").out == cluster.kho("get", "scans", "holed").out == body
 
     say("the chain and the mirror continue, so they must learn of the mended object")

@@ -26,8 +26,18 @@ static bool applies_ledger(const struct key_op *key_op)
     return key_op->call->is_erasure && key_op_condition(key_op).kind == KHO_IF_NEWER;
 }
 
-/* Returns true for an admin's delete that repeats an erasure from a gap in the record's lock. An
- * insecure cluster cannot erase, so it applies a ledger by plain deletes. */
+/* An insecure cluster cannot erase, so it applies a ledger by plain deletes, which have no flags.
+ */
+static bool follows_loss(const struct client *client, const struct kv_call *call)
+{
+    struct map_collection collection;
+    if (map_is_signed(&client->map))
+        return call->follows_loss && !client_is_restricted(client);
+    return map_find_collection(&client->map, call->collection, &collection) &&
+           collection.loss_epoch != 0;
+}
+
+/* Returns true for a delete that repeats an erasure from a gap in the record's lock. */
 static bool repeats_erasure(const struct client *client, const struct key_op *key_op,
                             struct lock_date date)
 {
@@ -35,9 +45,8 @@ static bool repeats_erasure(const struct client *client, const struct key_op *ke
     const struct key_condition condition = key_op_condition(key_op);
     if (call->verb != CLIENT_DEL || key_op_requirement(key_op).kind != KHO_IF_NEWER)
         return false;
-    if (client_is_restricted(client) || (!call->is_erasure && map_is_signed(&client->map)))
-        return false;
-    return lock_had_gap(call->lock, map_lock_history(&client->map, call->collection), date,
+    return follows_loss(client, call) &&
+           lock_had_gap(call->lock, map_lock_history(&client->map, call->collection), date,
                         condition.version);
 }
 

@@ -186,6 +186,7 @@ struct kv_call {
     bool delivered;       /* nobody needs the results any more */
     bool is_catch_up;     /* the call brings writes to replicas that refused them (catch_up.c) */
     bool is_erasure;      /* the call is a step of an erasure (erase_records.c) */
+    bool follows_loss;    /* that erasure has ERASE_AFTER_LOSS */
     bool has_expiry;      /* some item has an expiry time */
     bool has_non_object;  /* some item does not fit into a collection of objects */
     bool has_backed_off;  /* a key op has backed off, so writes are not deferred (send.c) */

@@ -12,6 +12,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include <internal/api/erase_flags.h>
 #include <internal/api/feed_cursor.h>
 #include <internal/base/clock.h>
 #include <internal/base/family.h>
@@ -128,8 +129,6 @@ static bool add_up_to(struct ledger *ledger, const void *key, size_t key_len, ui
         return false;
     }
 
-    if (ledger->before_ms != 0 && entry.version.counter >= version_counter_at(ledger->before_ms))
-        return false;
     if (ledger->filter != NULL && !ledger_filter_accepts(ledger->filter, &entry))
         return false;
     if (ledger->is_known != NULL && ledger->is_known(ledger->known_arg, &entry))
@@ -207,10 +206,10 @@ bool ledger_suppresses_in(const struct ledger *ledger, const struct kho_collecti
     if (!is_older || collection == NULL)
         return is_older;
 
-    /* Without a loss, a record below an entry from a gap was there when the lock was set. That
-     * entry is then from another cluster, through which an admin could get round the lock. */
+    /* An entry from a gap that was stored later may be from another cluster, through which an admin
+     * could get round the lock. */
     return !lock_rules_held(collection, record, erased_below(ledger, record->key, record->key_len),
-                            ledger->after_loss);
+                            ledger->before_ms != 0);
 }
 
 bool ledger_is_unknown_to(const struct ledger *ledger, const struct ledger *other, const void *key,
@@ -355,9 +354,11 @@ uint64_t ledger_dataset_for(const struct connection *connection, const char *nam
 }
 
 /* Adds an entry from a cluster. Its nodes have already bounded the version by their own clocks. */
-static void load_entry(void *ledger, const struct kho_result *record)
+static void load_entry(void *arg, const struct kho_result *record)
 {
-    add_up_to(ledger, record->key, record->key_len, KHO_COUNTER_MAX);
+    struct ledger *ledger = arg;
+    if (ledger->before_ms == 0 || record->version.counter < version_counter_at(ledger->before_ms))
+        add_up_to(ledger, record->key, record->key_len, KHO_COUNTER_MAX);
 }
 
 static int fail_to_read(const char *name, int status, struct ops_error *error)
@@ -782,6 +783,7 @@ struct applying {
     bool node_missing; /* some node has not accepted a recompaction */
     struct kho_collection_info settings; /* of the collection */
     uint64_t locked;                     /* the suppressed records that their lock keeps */
+    uint64_t doubtful;                   /* those of them whose entry is dated in a gap of it */
     struct ledger_items chunks;          /* those whose lock depends on that of their head */
     struct ledger spared;                /* serves as a set of keys or objects */
 };
@@ -796,6 +798,13 @@ static void applying_add(struct applying *applying, const void *key, size_t key_
     item->version = (struct kho_version){below.counter, below.writer};
 }
 
+static void applying_keep(struct applying *applying, const struct kho_result *record)
+{
+    const struct version entry = erased_below(applying->ledger, record->key, record->key_len);
+    applying->locked++;
+    applying->doubtful += !lock_rules_held(&applying->settings, record, entry, true);
+}
+
 static void applying_visit(void *arg, const struct kho_result *record)
 {
     struct applying *applying = arg;
@@ -807,7 +816,7 @@ static void applying_visit(void *arg, const struct kho_result *record)
     else if (ledger_suppresses_in(applying->ledger, &as_head, record))
         items_add(&applying->chunks, record->key, record->key_len);
     else
-        applying->locked++;
+        applying_keep(applying, record);
 }
 
 /* Spares the key or the object of a live record, unless the ledger erases that. */
@@ -894,7 +903,7 @@ static int applying_erase(struct applying *applying, struct connection *connecti
         status = receipt_call_erase_parts(connection, erasure, applying_receipt, applying);
     }
     for (size_t at = 0; at < keys->count && status == 0; at += BATCH_RECORDS) {
-        erasure.flags = applying->ledger->after_loss ? KHO_ERASE_NOW : 0;
+        erasure.flags = applying->ledger->after_loss ? KHO_ERASE_NOW | ERASE_AFTER_LOSS : 0;
         erasure.items = keys->items + at;
         erasure.count = kho_min(keys->count - at, BATCH_RECORDS);
         status = receipt_call_erase_parts(connection, erasure, applying_receipt, applying);
@@ -917,7 +926,14 @@ static int applying_run(struct applying *applying, const struct ledger_items *lo
     size_t live;
     int status = applying_collect(applying, located, connection, name, &live);
     const bool has_keys = applying->keys.count > 0;
-    if (applying->locked > 0)
+    if (applying->doubtful > 0 && applying->ledger->after_loss)
+        ops_incomplete(applying->observer,
+                       "warning: the ledger of erasures covers locked records of '%s', which stay, "
+                       "because this cluster has learnt of those erasures only after the lock; if "
+                       "a loss has brought the records back, tell your data protection "
+                       "officer; " LEDGER_ADVICE,
+                       name);
+    else if (applying->locked > 0)
         ops_warn(applying->observer,
                  "warning: the ledger of erasures covers locked records of '%s', which "
                  "stay; " LEDGER_ADVICE,

@@ -46,7 +46,8 @@ struct ledger {
     /* If this is set, they also skip the entries for which it returns true. */
     bool (*is_known)(void *known_arg, const struct ledger_entry *entry);
     void *known_arg;
-    uint64_t before_ms; /* unless this is 0, they also skip the entries from this time on */
+    /* Unless this is 0, ledger_load() skips the entries that were stored from this time on. */
+    uint64_t before_ms;
     /* If this is set, it is called between pages, and returns false to cancel. */
     bool (*proceed)(void *arg);
     void *arg;
@@ -91,7 +92,7 @@ bool ledger_suppresses(const struct ledger *ledger, const void *key, size_t key_
 bool ledger_has_key(const struct ledger *ledger, const struct kho_result *record, bool objects);
 /* Works like ledger_suppresses() for a record of this collection, which may be NULL. An entry from
  * the time of the record's lock does not count, because no erasure can have written it (R20). One
- * from a gap in that lock counts only `after_loss`. */
+ * from a gap in that lock counts only if the cluster has stored it then, as `before_ms` shows. */
 bool ledger_suppresses_in(const struct ledger *ledger, const struct kho_collection_info *collection,
                           const struct kho_result *record);
 /* Returns the version below which the key's values are erased, or zero. */
