@@ -320,3 +320,39 @@ def test_an_accepted_loss_keeps_the_lock_and_the_ages(clusters):
     is_locked(cluster, "collection", "drop", "vault", "--yes")
     cluster.kho("put", "vault", "invoice", "paid")
     assert records(cluster, "vault") == before
+
+
+@pytest.mark.slow
+def test_a_failback_names_the_locked_records_that_the_failover_has_lost(clusters):
+    main, spare = clusters.loopback("a"), clusters.loopback("d")
+    name, body, certs = "invoices-2027", random.randbytes(MIB + 1), ("--to-certs", issue("admin", "mirror"))
+    main.kho("collection", "create", name, "--locked-for", "10y", "--yes")
+    main.kho("collection", "create", "scans", "--objects", "--locked-for", "10y", "--yes")
+    for number in range(5):
+        main.kho("put", name, f"copied-{number}", "paid")
+    main.kho("put", "scans", "copied", "-", stdin=body)
+    main.kho("mirror", "sync", name, "scans", "--to", spare.seeds(), *certs)
+    for key in "lost", "both", "erased":
+        main.kho("put", name, key, "main")
+    main.kho("cluster", "fence", "--yes", expect=None)
+    spare.kho("mirror", "promote", "--accept-grants", "--yes", expect=8)
+    spare.kho("put", name, "both", "spare")
+
+    back = "--to", main.seeds(), *certs
+    spare.kho("mirror", "sync", "scans", *back, "--take-over")
+    text = " ".join(spare.kho("mirror", "sync", name, *back, "--take-over", expect=8).text.split())
+    assert f"lacks this locked record of {name}: lost" in text and f"another value for this locked record of {name}: both" in text
+    assert "keeps 3 locked records" in text
+
+    say("an erasure of a lost record leaves the trash alone, and does not stop the mirror")
+    spare.kho("erase", name, "erased", "--accept-absent", "--receipt", "receipts")
+    spare.kho("cluster", "fence", "--yes", expect=None)
+    spare.kho("mirror", "sync", name, "scans", *back)
+    main.kho("mirror", "promote", name, "scans", "--accept-grants", "--yes")
+    main.kho("collection", "undrop", name, "--as", "old", "--erase-again")
+    assert [main.kho("get", "old", key).out for key in ("erased", "both")] == [b"main", b"main"]
+
+    say("the guide's commands copy the lost record back")
+    main.kho("export", "old", "old.kho")
+    main.kho("import", name, "old.kho", "--if-absent", expect=None)
+    assert [main.kho("get", name, key).out for key in ("lost", "both")] == [b"main", b"spare"]

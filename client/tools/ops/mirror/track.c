@@ -26,6 +26,7 @@
 #include "client/tools/ops/copy/copy.h"
 #include "client/tools/ops/erasure/walk.h"
 #include "client/tools/ops/identity/identity.h"
+#include "client/tools/ops/mirror/displaced.h"
 #include "client/tools/ops/mirror/first_copy.h"
 #include "client/tools/ops/mirror/layout.h"
 #include "client/tools/ops/mirror/omission.h"
@@ -575,6 +576,11 @@ static int publish(struct track *track, const struct view *view)
 
     if (view->named != NULL && holder->state != KHO_COLLECTION_MIRRORED)
         return session_set_state(mirror, holder->name, KHO_COLLECTION_MIRRORED);
+
+    /* The report comes first, so that a kill can only repeat it. */
+    rc = view->named != NULL ? displaced_report(mirror, track->name, view->staging_name) : 0;
+    if (rc != 0)
+        return rc;
 
     /* If the name is unused, the new copy only becomes MIRRORED here. match_name() renames it in
      * the next comparison of the maps. */
