@@ -165,6 +165,10 @@ static int present_examine(struct object_writer *writer)
 
     int status = object_look_up(writer->store, writer->name, &present);
     const bool exists = status == 0;
+
+    /* The denial of the first write names the right that an upload needs. */
+    if (status == KHO_EDENIED && options->condition.check == NULL)
+        return 0;
     if (!exists && status != KHO_ENOTFOUND)
         return status == KHO_EOBJECTHEAD ? 0 : status;
     status = options->condition.check != NULL

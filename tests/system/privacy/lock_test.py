@@ -54,10 +54,15 @@ def test_the_archive_of_the_guide_cannot_be_altered(clusters):
     cluster.kho("put", INVOICES, KEY, '{"total": 1200}', *billing)
     is_locked(cluster, "put", INVOICES, KEY, "void", *billing)
     is_locked(cluster, "del", INVOICES, KEY, *billing)
+    stranger = "--certs", cluster.issue("service", "stranger")
+    assert f"{SCANS} write " in " ".join(cluster.kho("put", SCANS, "new", "@invoice.pdf", *stranger, expect=10).text.split())
 
     say("nor does an admin")
     is_locked(cluster, "put", SCANS, KEY + ".pdf", "void")
     is_locked(cluster, "del", SCANS, KEY + ".pdf")
+    Path(path("void.jsonl")).write_text('{"id": "%s"}\n' % KEY)
+    for plan in ("--plan",), ():
+        is_locked(cluster, "import", INVOICES, "void.jsonl", "--key", "id", "--yes", *plan, mentions=["--if-absent"])
     is_locked(cluster, "erase", INVOICES, "--group", "2027-03-14", "--receipt", "receipts", mentions=["nothing was deleted"])
     is_locked(cluster, "erase", SCANS, KEY + ".pdf", "--receipt", "receipts", mentions=["nothing was deleted"])
     is_locked(cluster, "collection", "drop", INVOICES, "--permanent", "--yes", mentions=[KEY])

@@ -217,9 +217,10 @@ void restore_print_plan(FILE *out, const struct restore_plan *plan, const struct
         fprintf(out,
                 "Each key gets its last saved state that is dated before %s.\n"
                 "This is not a snapshot across keys: a state that was replaced between two points "
-                "is not saved.\n"
-                "Erased records stay erased, even if their erasure came after that time.\n",
+                "is not saved.\n",
                 plan_time(plan->options->at_ms, &date));
+    if (plan->options->at_ms != 0 && !plan->options->reinstate)
+        fputs("Erased records stay erased, even if their erasure came after that time.\n", out);
 
     if (shows_policy && source != NULL)
         fprintf(out, "The admin %s signed the backup's newest policy on %s.\n", source->signer.name,

@@ -116,9 +116,8 @@ static void source_judge(struct source *source, struct promotion *promotion)
         /* An admin who calls the source lost has given up the writes within the lag. */
         (options->source_is_lost ? ops_warn : ops_incomplete)(
             options->observer,
-            "warning: the mirror has not run since the source was fenced, so %s may lack the "
-            "last writes; 'kho mirror sync' copies them",
-            unsynced);
+            "warning: the mirror has not run since the source was fenced, so the copies may lack "
+            "the last writes; only a 'kho mirror sync' before the promotion copies those");
     }
 }
 

@@ -207,8 +207,8 @@ int unshared_refuse(const struct track *track)
         track->mirror->error, KHO_ENOTDELETED,
         "a new copy would lack or revive %" PRIu64 " %s%s that only the target has erased; "
         "repeat those erasures in the source, or write each record that must stay there again, "
-        "and run 'kho mirror sync --reinstate%s' ('If a new copy is refused' in the mirror's "
-        "guide)",
+        "and repeat 'kho mirror sync' with --reinstate%s ('If a new copy is refused' in the "
+        "mirror's guide)",
         result->count, result->objects ? "object" : "record", plural(result->count),
         consent_option(observer).text);
 }

@@ -136,7 +136,9 @@ static void report_slot(struct import *im, const struct batch *batch, const stru
         : differs && slot->repeats
             ? "; an interrupted import may have stored an earlier row of the key; the import stops "
               "here; add --yes to replace each different record with the last row of its key"
-        : differs        ? "; the import stops here; add --yes to replace such records"
+        : differs ? "; the import stops here; add --yes to replace such records"
+        : slot->status == KHO_ELOCKED
+            ? "; the import stops here; add --if-absent to keep such records, and store the others"
         : refuses_expiry ? "; or add --no-expiry to drop the file's expiry times"
                          : "; the import stops here; run it again to continue");
 

@@ -215,6 +215,8 @@ void batch_apply_read_results(struct batch *batch, const struct kho_result *resu
         batch->found_keys |= status == 0;
         slot->found_bytes = status == 0 ? BATCH_RECORD_OVERHEAD_BYTES + results[i].value_len : 0;
         slot->found = status == 0 ? results[i].version : (struct kho_version){0};
+        slot->replaces = status == 0 && (results[i].expires_s != slot->expires_s ||
+                                         !same_value(batch, slot, &results[i]));
         guard_observe(&slot->guarded, &results[i]);
 
         bool is_own = status == 0 && fingerprint_of(results[i].hash) == slot->own;
@@ -225,8 +227,7 @@ void batch_apply_read_results(struct batch *batch, const struct kho_result *resu
             slot->state = SLOT_SKIPPED;
             slot->differs = !same_value(batch, slot, &results[i]);
             slot->has_earlier_row = slot->differs && same_as_earlier(batch, slot, &results[i]);
-        } else if (status == 0 && !batch->store_all && results[i].expires_s == slot->expires_s &&
-                   same_value(batch, slot, &results[i])) {
+        } else if (status == 0 && !batch->store_all && !slot->replaces) {
             slot->state = batch->step == BATCH_GET ? SLOT_SKIPPED : SLOT_SAME_HASH;
         } else if (status == 0 && !slot->may_replace && !is_own && !batch->store_all) {
             slot->state = SLOT_FAILED;

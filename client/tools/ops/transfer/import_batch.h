@@ -59,6 +59,7 @@ struct slot {
     bool has_earlier_row;     /* that other value is the one of a slot in the chain `earlier` */
     size_t found_bytes;       /* what the key's existing record counts towards a quota, or 0 */
     struct kho_version found; /* of that record, or zero */
+    bool replaces;            /* that record has another value or expiry time */
     struct guard_key guarded;
     bool erased;   /* it gets only a stat */
     bool survives; /* it is erased, but the stat has found its value */

@@ -5,6 +5,9 @@
 #include <time.h>
 
 #include <internal/api/key_partition.h>
+#include <internal/base/aged_version.h>
+#include <internal/base/clock.h>
+#include <internal/base/period.h>
 #include <internal/security/credentials.h>
 
 #include "client/tools/ops/base/memory.h"
@@ -94,6 +97,7 @@ void import_forecast_init(struct import_forecast *forecast, struct connection *c
     uint32_t rights = own_rights(connection, settings);
     forecast->may_write = (rights & KHO_RIGHT_WRITE) != 0;
     forecast->takes_expiry = settings->expiry;
+    forecast->lock_ms = period_ms(settings->locked_for_s);
     forecast->quota_bytes = settings->quota_bytes;
     forecast->client = connection->client;
     forecast->collection_id = settings->id;
@@ -161,6 +165,9 @@ int import_forecast_put(struct import_forecast *forecast, const struct batch *ba
         return KHO_ENOEXPIRY;
     if (!forecast->may_write)
         return KHO_EDENIED;
+    if (slot->replaces && forecast->lock_ms != 0 &&
+        wall_clock_ms() < aged_born_ms(slot->found) + forecast->lock_ms)
+        return KHO_ELOCKED;
     if (forecast->quota_bytes != 0 && forecast->used_bytes >= forecast->quota_bytes)
         return KHO_EQUOTA;
 

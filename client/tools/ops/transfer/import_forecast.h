@@ -1,5 +1,5 @@
 /* import_forecast.h: predicts which puts of an import the nodes would refuse, for a plan that sends
- * none. It checks the client's grant, and the collection's expiry setting and quota.
+ * none. It checks the client's grant, and the collection's expiry setting, lock and quota.
  *
  * A put is refused if the collection as a whole has reached its quota, or if the imported records
  * have filled the shares of most of its shards. A shard's existing records are unknown. It does not
@@ -14,6 +14,7 @@
 struct import_forecast {
     bool may_write;
     bool takes_expiry;
+    uint64_t lock_ms;     /* 0 if there is no lock */
     uint64_t quota_bytes; /* 0 if there is no quota */
     uint64_t used_bytes;  /* including the puts that the forecast has admitted */
 
@@ -35,8 +36,8 @@ void import_forecast_init(struct import_forecast *forecast, struct connection *c
 /* Frees what the forecast owns. A zeroed forecast is allowed. */
 void import_forecast_fini(struct import_forecast *forecast);
 
-/* Returns 0, KHO_EDENIED, KHO_ENOEXPIRY or KHO_EQUOTA for the put of a slot that has had its stat.
- * With 0, it counts the record towards the quota. */
+/* Returns 0, KHO_EDENIED, KHO_ENOEXPIRY, KHO_ELOCKED or KHO_EQUOTA for the put of a slot that has
+ * had its stat. With 0, it counts the record towards the quota. */
 int import_forecast_put(struct import_forecast *forecast, const struct batch *batch,
                         const struct slot *slot);
 
