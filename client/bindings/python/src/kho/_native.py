@@ -70,7 +70,8 @@ struct kho_collection_info {
     uint8_t objects;
     uint64_t dataset;
     uint64_t locked_for_s;
-    uint64_t reserved[3];
+    uint8_t lock_history[16];
+    uint64_t reserved[1];
 };
 
 struct kho_counter {
