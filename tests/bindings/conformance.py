@@ -342,7 +342,7 @@ class Nodes:
     """The cluster, with one method per action of the suite."""
 
     ACTIONS = {"kill", "start", "pause", "resume", "fill_disk", "fill_with_deletes", "fail_large_writes",
-              "fail_audit_log", "grant", "grant_erase", "hold", "recompaction"}
+              "fail_audit_log", "grant", "grant_erase", "hold", "recompaction", "await_two_records"}
 
     def __init__(self, clusters):
         self.nodes = {name: clusters.member(name, options=("--config", self.configure(name, "")))
@@ -417,6 +417,9 @@ class Nodes:
         wait_for(f"node {name} has prepared its first segment",
                  lambda: [file.suffix for file in data.rglob("segment-*")] == [""])
         resource.prlimit(self.nodes[name].process.pid, resource.RLIMIT_FSIZE, (SMALL_FILE_MAX, SMALL_FILE_MAX))
+
+    def await_two_records(self, name):
+        wait_for(f"node {name} has two records", lambda: self.cluster.status()[name]["stats"]["records"] == 2)
 
     def start_restricted(self):
         """Starts a cluster of one node. The service `tax` may read the collection `people` for the
