@@ -31,6 +31,8 @@
       "no node is killed at the end, because one is already damaged or all are full")              \
     /* consistency */                                                                              \
     X(crash_window, 400, "a disk has lost a commit in the window after a crash (limits.md)")       \
+    X(voucher_rolled_back, 5,                                                                      \
+      "a hostile client replaces a locked record, with a voucher from a snapshot (limits.md)")     \
     X(search_gave_up, 20,                                                                          \
       "a key has too many writes in doubt to search for an order; its versions are still checked") \
     X(feed_after_purge, 20,                                                                        \

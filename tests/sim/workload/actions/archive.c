@@ -209,7 +209,7 @@ void archive_verdict(struct workload *w)
         /* All nodes of its map may have left. */
         sim_client_restart_as(writer->client, writer->client->crypto);
     }
-    if (w->checked.window_hits > 0)
+    if (w->checked.window_hits > 0 || w->exempted[EXEMPT_voucher_rolled_back])
         return;
 
     struct writer *writer = a->writers;

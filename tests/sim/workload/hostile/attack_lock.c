@@ -15,6 +15,7 @@ enum { LOCK_ATTACKER = 0x7A110002 };
 
 struct vouchers_held {
     uint32_t count;
+    bool has_rolled_back; /* one is from a node that runs on a snapshot */
     uint8_t items[VNET_NODES_MAX][VOUCHER_SIZE];
 };
 
@@ -60,9 +61,10 @@ static void vouchers_collect(struct hostile *h, const struct target *target,
             response.len != WIRE_PREPARE_RESPONSE + VOUCHER_SIZE)
             continue;
         wire_prepare_response_decode(response.entries, &answer);
-        if (answer.refusal == WIRE_PROMISED)
-            memcpy(held->items[held->count++], response.entries + WIRE_PREPARE_RESPONSE,
-                   VOUCHER_SIZE);
+        if (answer.refusal != WIRE_PROMISED)
+            continue;
+        memcpy(held->items[held->count++], response.entries + WIRE_PREPARE_RESPONSE, VOUCHER_SIZE);
+        held->has_rolled_back |= (int)target->shards[i]->node->index == h->w->cloned_node;
     }
 }
 
@@ -109,6 +111,7 @@ void attack_lock(struct hostile *h)
     const bool deletes = hostile_one_in(h, 2);
     struct record record = record_forge(h, &target, deletes);
     vouchers_collect(h, &target, &record, &held);
+    const bool has_forgotten = held.has_rolled_back && held.count >= quorum_of(target.shard_count);
     if (held.count > 0 && hostile_one_in(h, 3))
         vouchers_multiply(h, &target, &held);
 
@@ -123,7 +126,8 @@ void attack_lock(struct hostile *h)
         h->w->checked.locked_attacks += is_settled && !is_stored;
         if (is_stored && swaps)
             sim_fail(h->w->sim, "a node stores a locked record with the vouchers of another");
-        else if (is_stored && is_settled)
+        else if (is_stored && is_settled &&
+                 !workload_exempts(h->w, EXEMPT_voucher_rolled_back, has_forgotten))
             archive_note_change(h->w, &key, "is overwritten by the hostile client");
     }
 }
