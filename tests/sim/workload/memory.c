@@ -59,9 +59,14 @@ void memory_fill(struct workload *w)
     struct sim_client *sim_client = &w->cluster->clients[w->plan.first_admin];
     bool full = false;
     /* Write every second key of the workload before the memory is full. Later writes of these keys
-     * are updates, whereas writes of the others need a new index entry. */
-    for (size_t i = 0; i < w->tracked_count && !w->sim->failed; i += 2)
-        workload_put(w, sim_client, &w->tracked_keys[i], false);
+     * are updates, whereas writes of the others need a new index entry. So little memory is free
+     * that only the first key is certain to fit. */
+    workload_put(w, sim_client, &w->tracked_keys[0], false);
+    for (size_t i = 2; i < w->tracked_count && !w->sim->failed; i += 2) {
+        const int status = workload_try_put(w, sim_client, &w->tracked_keys[i], false);
+        if (status != 0 && status != KHO_EFULL && status != KHO_EINDOUBT)
+            sim_fail(w->sim, "a put before the ballast fails: %d", status);
+    }
     for (uint32_t i = 0; i < w->cluster->options.filler_collections && !full && !w->sim->failed;
          i++)
         full = fill_collection(w, sim_client, i);
