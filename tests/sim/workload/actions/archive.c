@@ -57,6 +57,16 @@ bool archive_pick_key(struct workload *w, struct kho_random *rng, struct tracked
     return w->archive->settled[key] != NULL;
 }
 
+bool archive_is_settled(const struct workload *w, const struct tracked_key *key)
+{
+    for (uint32_t i = 0; i < w->archive->key_count; i++) {
+        const struct tracked_key other = key_of(w->archive, i);
+        if (kho_bytes_equal(other.bytes, other.len, key->bytes, key->len))
+            return w->archive->settled[i] != NULL;
+    }
+    return false;
+}
+
 void archive_note_change(struct workload *w, const struct tracked_key *key, const char *how)
 {
     sim_trace(w->sim, "archive: the locked record %s %s", (const char *)key->bytes, how);

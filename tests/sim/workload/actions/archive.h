@@ -21,6 +21,8 @@ void archive_verdict(struct workload *workload);
 /* Picks a key that the writers use at present. Returns true if it is settled. */
 bool archive_pick_key(struct workload *workload, struct kho_random *rng,
                       struct tracked_key *ret_key);
+/* Returns true if a call has shown the value of such a key by now. */
+bool archive_is_settled(const struct workload *workload, const struct tracked_key *key);
 /* Notes that a settled key has changed. The run then fails at its verdict, unless it has had the
  * one permitted kind of loss (ledger.h). `how` is a literal. */
 void archive_note_change(struct workload *workload, const struct tracked_key *key, const char *how);

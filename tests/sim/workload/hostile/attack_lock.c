@@ -123,11 +123,13 @@ void attack_lock(struct hostile *h)
     }
     for (uint64_t left = rng_between(&h->rng, 1, target.shard_count); left > 0; left--) {
         const bool is_stored = record_send(h, target.shards[left - 1], &record, &held);
+        const bool is_exempt =
+            workload_exempts(h->w, EXEMPT_voucher_rolled_back,
+                             is_stored && has_forgotten && archive_is_settled(h->w, &key));
         h->w->checked.locked_attacks += is_settled && !is_stored;
         if (is_stored && swaps)
             sim_fail(h->w->sim, "a node stores a locked record with the vouchers of another");
-        else if (is_stored && is_settled &&
-                 !workload_exempts(h->w, EXEMPT_voucher_rolled_back, has_forgotten))
+        else if (is_stored && is_settled && !is_exempt)
             archive_note_change(h->w, &key, "is overwritten by the hostile client");
     }
 }
