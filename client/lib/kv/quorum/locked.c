@@ -26,8 +26,7 @@ static bool applies_ledger(const struct key_op *key_op)
     return key_op->call->is_erasure && key_op_condition(key_op).kind == KHO_IF_NEWER;
 }
 
-/* An insecure cluster cannot erase, so it applies a ledger by plain deletes, which have no flags.
- */
+/* An insecure cluster cannot erase, so it applies a ledger by plain deletes, without flags. */
 static bool follows_loss(const struct client *client, const struct kv_call *call)
 {
     struct map_collection collection;

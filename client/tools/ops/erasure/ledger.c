@@ -121,6 +121,11 @@ void ledger_add_all(struct ledger *ledger, const struct ledger *other)
             ledger_add_entry(ledger, other->slots[i].entry);
 }
 
+static bool is_early_enough(const struct ledger *ledger, uint64_t counter)
+{
+    return ledger->before_ms == 0 || counter < version_counter_at(ledger->before_ms);
+}
+
 static bool add_up_to(struct ledger *ledger, const void *key, size_t key_len, uint64_t counter_max)
 {
     struct ledger_entry entry;
@@ -129,6 +134,8 @@ static bool add_up_to(struct ledger *ledger, const void *key, size_t key_len, ui
         return false;
     }
 
+    if (!is_early_enough(ledger, entry.version.counter))
+        return false;
     if (ledger->filter != NULL && !ledger_filter_accepts(ledger->filter, &entry))
         return false;
     if (ledger->is_known != NULL && ledger->is_known(ledger->known_arg, &entry))
@@ -357,7 +364,7 @@ uint64_t ledger_dataset_for(const struct connection *connection, const char *nam
 static void load_entry(void *arg, const struct kho_result *record)
 {
     struct ledger *ledger = arg;
-    if (ledger->before_ms == 0 || record->version.counter < version_counter_at(ledger->before_ms))
+    if (is_early_enough(ledger, record->version.counter))
         add_up_to(ledger, record->key, record->key_len, KHO_COUNTER_MAX);
 }
 
@@ -783,7 +790,7 @@ struct applying {
     bool node_missing; /* some node has not accepted a recompaction */
     struct kho_collection_info settings; /* of the collection */
     uint64_t locked;                     /* the suppressed records that their lock keeps */
-    uint64_t doubtful;                   /* those of them whose entry is dated in a gap of it */
+    uint64_t doubtful;                   /* those with an entry from a gap in that lock */
     struct ledger_items chunks;          /* those whose lock depends on that of their head */
     struct ledger spared;                /* serves as a set of keys or objects */
 };

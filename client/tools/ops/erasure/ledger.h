@@ -46,7 +46,7 @@ struct ledger {
     /* If this is set, they also skip the entries for which it returns true. */
     bool (*is_known)(void *known_arg, const struct ledger_entry *entry);
     void *known_arg;
-    /* Unless this is 0, ledger_load() skips the entries that were stored from this time on. */
+    /* Unless this is 0, ledger_load() skips the entries dated or stored from this time on. */
     uint64_t before_ms;
     /* If this is set, it is called between pages, and returns false to cancel. */
     bool (*proceed)(void *arg);
